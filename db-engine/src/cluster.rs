@@ -274,6 +274,8 @@ pub struct ClusterSpec {
     pub queriers: Vec<String>,
     /// Databases to be there, by name, where the engine keeps data in such (TDengine, KaiwuDB).
     pub databases: BTreeMap<String, DatabaseSpec>,
+    /// The addresses of the storing members whose pool says `scale_out = "split"`.
+    pub split_for: Vec<String>,
     /// The stable address of the member that founds the cluster, which newcomers ask to let them in.
     pub seed_host: String,
     /// Whether its members run without certificates, where its engine asks for a choice.

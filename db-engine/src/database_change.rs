@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::statement::Statement;
 use crate::topology::{Login, MemberState, Topology, host};
 
+/// The name of the change that has region groups cut smaller: new members start after it.
+pub const SPLIT: &str = "split";
+
 /// One change, to be made while the database is at no other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DatabaseChange {
@@ -115,6 +118,11 @@ pub enum Fact {
         /// How many.
         replicas: u32,
     },
+    /// Region groups are cut that hold more bytes than this, unless somebody chose another number for them.
+    Splits {
+        /// How many.
+        above: u64,
+    },
     /// All members have a setting with this value.
     Set {
         /// Its name.
@@ -158,6 +166,7 @@ impl Fact {
             | Self::Has { .. }
             | Self::Replicates { .. }
             | Self::Set { .. }
+            | Self::Splits { .. }
             | Self::Grows { .. } => Vec::new(),
         }
     }
@@ -188,6 +197,7 @@ impl Fact {
                 "the database shows that number, and all ranges have it".to_owned()
             }
             Self::Set { .. } => "the database shows that value".to_owned(),
+            Self::Splits { .. } => "the database shows that size".to_owned(),
             Self::Guarded => "the database accepts that password".to_owned(),
             Self::Held { .. } => "it is there and has a leader".to_owned(),
         }
@@ -268,6 +278,12 @@ impl Fact {
                 let seen = topology.settings.get(setting);
                 if !seen.is_some_and(|seen| seen.eq_ignore_ascii_case(value)) {
                     return Err(format!("`{setting}` has another value"));
+                }
+            }
+            Self::Splits { above } => {
+                let largest = topology.group_sizes.map(|sizes| sizes.largest);
+                if largest != Some(*above) {
+                    return Err("ranges may still grow larger".to_owned());
                 }
             }
             // One that is on its way is not among them either: then the database is at a change.

@@ -14,6 +14,7 @@ pub mod replicas;
 pub mod rpc;
 pub mod settings;
 pub mod sim;
+pub mod split;
 pub mod talk;
 pub mod workload;
 pub mod zones;
@@ -286,7 +287,8 @@ impl Founding for Kaiwudb {
         match (replicate, settings, databases) {
             (Ok(replicas), Ok(settings), Ok(databases)) => {
                 let apart = compute::due(&self.dialect.zones, cluster, topology);
-                Ok(replicas.into_iter().chain(apart).chain(settings).chain(databases).collect())
+                let first = replicas.into_iter().chain(apart).chain(settings).chain(databases);
+                Ok(first.chain(split::due(cluster, topology)).collect())
             }
             (replicas, settings, databases) => {
                 let others = [settings.err(), databases.err()].into_iter().flatten().flatten();
@@ -340,20 +342,11 @@ impl Movement for Kaiwudb {
 
     fn check_scale_out(
         &self,
-        choice: ScaleOut,
+        _: ScaleOut,
         _: &BTreeMap<String, String>,
         _: Option<&Topology>,
     ) -> Result<(), Unfit> {
-        match choice {
-            ScaleOut::None | ScaleOut::Migrate => Ok(()),
-            ScaleOut::Split => Err(Unfit::new(
-                format!(
-                    "{} splits ranges by itself as they grow, and moves them onto new nodes",
-                    self.dialect.branch.title()
-                ),
-                "write `migrate`, and the apply waits for that; or leave it out",
-            )),
-        }
+        Ok(())
     }
 
     fn can_move_groups(&self) -> bool {

@@ -57,6 +57,9 @@ pub struct Topology {
     /// Settings that all members have, as the database shows them (KaiwuDB).
     #[serde(skip)]
     pub settings: BTreeMap<String, String>,
+    /// How large region groups may grow, where the database cuts larger ones by itself and tells so (KaiwuDB).
+    #[serde(skip)]
+    pub group_sizes: Option<GroupSizes>,
     /// Changes the database is at, in its own words, where it takes no other one beside.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub busy: Vec<String>,
@@ -242,6 +245,15 @@ pub struct DatabaseSeen {
     /// Whether it is a relational one beside those for time series (KaiwuDB).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_relational: bool,
+}
+
+/// How large region groups may grow before their database cuts them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupSizes {
+    /// Bytes of the largest that stays whole, unless somebody chose another number for it.
+    pub largest: u64,
+    /// Bytes of all replicas on all members together.
+    pub stored: u64,
 }
 
 /// One that keeps the metadata and votes on it.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::cluster::{ClusterSpec, PoolSpec, Role};
+use db_engine::cluster::{ClusterSpec, PoolSpec, Role, ScaleOut};
 use db_engine::drivers::driver;
 use db_engine::workload::{Port, Workload};
 
@@ -60,6 +60,7 @@ pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
         voters: cluster.voters,
         queriers: queriers(stack, cluster),
         databases: cluster.databases.clone(),
+        split_for: split_for(stack, cluster),
         seed_host: address(stack, &Stack::pool_name(&cluster.name, seed), 0),
         is_insecure: cluster.is_insecure,
     }
@@ -68,6 +69,13 @@ pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
 /// The addresses of members that compute and store nothing.
 fn queriers(stack: &Stack, cluster: &Cluster) -> Vec<String> {
     let pools = cluster.pools.values().filter(|pool| pool.role == Role::Compute);
+    pools.flat_map(|pool| addresses(stack, cluster, pool)).collect()
+}
+
+/// The addresses of storing members whose pool says `scale_out = "split"`.
+fn split_for(stack: &Stack, cluster: &Cluster) -> Vec<String> {
+    let storing = cluster.pools.values().filter(|pool| pool.role.stores());
+    let pools = storing.filter(|pool| pool.scale_out == ScaleOut::Split);
     pools.flat_map(|pool| addresses(stack, cluster, pool)).collect()
 }
 

@@ -136,6 +136,7 @@ fn asking(seen: &Topology, keep_days: u32) -> ClusterSpec {
         queriers: Vec::new(),
         databases: [(DATABASE.to_owned(), probe)].into(),
         seed_host: seen.voters.keys().next().cloned().unwrap_or_default(),
+        split_for: Vec::new(),
         is_insecure: false,
     }
 }

@@ -26,6 +26,7 @@ mod identity;
 mod idle;
 mod interrupted;
 mod kaiwudb_pools;
+mod kaiwudb_split;
 mod laws;
 mod leaving_in_turn;
 mod locked;

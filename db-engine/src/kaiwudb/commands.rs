@@ -235,6 +235,7 @@ impl Figures {
             unavailable: unavailable.unwrap_or(0),
             underreplicated: fewer.unwrap_or(0),
             is_outdated: is_new || spread.is_none(),
+            stored: sum("live_bytes").ok().flatten().unwrap_or(0),
         };
         Ok(Self { health, spread: spread.unwrap_or_default() })
     }

@@ -38,11 +38,12 @@ macro_rules! tables {
                     (SELECT count(*) FROM " ~ ".kv_node_status AS s JOIN "
                     ~ ".gossip_nodes AS n ON s.node_id = n.node_id \
                     WHERE n.is_live AND s.updated_at < (SELECT max(started_at) FROM "
-                    ~ ".gossip_nodes WHERE is_live) + INTERVAL '10 seconds') AS outdated FROM "
+                    ~ ".gossip_nodes WHERE is_live) + INTERVAL '10 seconds') AS outdated, \
+                    sum((metrics->>'totalbytes')::DECIMAL)::INT AS stored FROM "
                     ~ ".kv_store_status WHERE node_id IN (SELECT node_id FROM "
                     ~ ".gossip_nodes WHERE is_live)"
                 ),
-                columns: &["unavailable", "underreplicated", "outdated"],
+                columns: &["unavailable", "underreplicated", "outdated", "stored"],
             },
             marks: None,
             zones: Show {
@@ -165,7 +166,7 @@ pub struct Tables {
     pub cluster: Show,
     /// Ranges that have no majority, or too few replicas that are live: what the vendor asks for before a node leaves. Each node
     /// writes its figures down every 10 s, and one that is gone leaves its last ones behind. `outdated` is how many of them are from
-    /// before all nodes had started.
+    /// before all nodes had started, and `stored` how much all replicas hold.
     pub health: Show,
     /// Nodes that somebody marked for an upgrade, where that exists.
     pub marks: Option<Marks>,

@@ -9,7 +9,7 @@ use crate::kaiwudb::zones::Zone;
 use crate::statement::Statement;
 
 /// The zone that holds for all that has none of its own.
-const DEFAULT_ZONE: &str = "RANGE default";
+pub(super) const DEFAULT_ZONE: &str = "RANGE default";
 
 /// Zones for what the database keeps for itself.
 pub(super) const OWN_ZONES: [&str; 4] =

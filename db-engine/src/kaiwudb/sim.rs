@@ -50,6 +50,14 @@ pub struct KaiwudbSim {
     #[serde(default)]
     computing: BTreeSet<String>,
     ranges: u64,
+    /// How many of them have data of users, as much in each.
+    #[serde(default)]
+    filled: u64,
+    #[serde(default)]
+    bytes_each: u64,
+    /// `range_max_bytes` of the range `default`, if somebody has set that.
+    #[serde(default)]
+    largest: Option<u64>,
     /// `num_replicas` of the range `default`.
     replicas: u64,
     /// Until when replicas were moved.
@@ -113,6 +121,9 @@ impl KaiwudbSim {
             waiting: BTreeMap::new(),
             computing: BTreeSet::new(),
             ranges: FIRST_RANGES,
+            filled: 0,
+            bytes_each: 0,
+            largest: None,
             replicas: 3,
             moved_ms: 0,
             own_replicas: five(),
@@ -221,6 +232,9 @@ impl KaiwudbSim {
         self.ranges = self.ranges.max(most);
         self.moved_ms = now_ms;
         self.databases = databases::go_on(&seen.databases);
+        if let Some(sizes) = seen.group_sizes {
+            self.take_sizes(sizes);
+        }
     }
 
     fn fill(&mut self, load: Load) -> Result<(), Unloaded> {
@@ -231,8 +245,10 @@ impl KaiwudbSim {
             return Err(Unloaded::HasData);
         }
         self.ranges += u64::from(load.groups);
+        (self.filled, self.bytes_each) = (u64::from(load.groups), load.bytes);
         // They are written to three nodes each, and so are there at once.
         self.settle_all();
+        self.split_ranges();
         Ok(())
     }
 }

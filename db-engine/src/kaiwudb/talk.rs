@@ -14,7 +14,7 @@ use crate::engine::{MemberState, Topology, TopologyMember, Unreadable, host};
 use crate::kaiwudb::dialect::{Dialect, Marks, Tables};
 use crate::kaiwudb::rpc::COLUMNS;
 use crate::kaiwudb::zones::Zone;
-use crate::kaiwudb::{commands, compute, databases, nodes, replicas};
+use crate::kaiwudb::{commands, compute, databases, nodes, replicas, split};
 use crate::rows::Rows;
 use crate::statement::{Answer, Show, Statement};
 
@@ -60,6 +60,8 @@ pub(super) struct Health {
     pub(super) underreplicated: u64,
     /// Whether that is from before all nodes had started.
     pub(super) is_outdated: bool,
+    /// Bytes of all replicas on live nodes; 0 where the nodes do not tell.
+    pub(super) stored: u64,
 }
 
 /// What the answers to [`survey`], in its order, say.
@@ -125,6 +127,7 @@ pub fn read(dialect: &Dialect, answers: &[Answer]) -> Result<Topology, Unreadabl
         unled: unled.into_iter().collect(),
         zone_replicas: wanted.most,
         default_replicas: wanted.default,
+        group_sizes: split::sizes(&told.zones, health.stored),
         databases: databases::read(&told.databases, (&wanted.databases, wanted.default))?,
         settings,
         ..Topology::default()
@@ -158,6 +161,8 @@ fn by_tables<'a>(tables: &Tables, answers: &'a [Answer]) -> Result<Told<'a>, Unr
             unavailable: first("unavailable")?,
             underreplicated: first("underreplicated")?,
             is_outdated: first("outdated")? > 0,
+            // The sum is NULL where a release lacks the metric. Only `split` needs it, so the survey goes on.
+            stored: first("stored").unwrap_or(0),
         },
         spread: spread.column("replicas", count)?.into_iter().zip(ranges).collect(),
         zones: Zone::all(&rows(tables.zones)?, tables.zones.columns)?,

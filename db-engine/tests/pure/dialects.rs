@@ -3,6 +3,7 @@
 use db_engine::cluster::{Branch, ClusterSpec, DatabaseSpec, EngineKind, Role};
 use db_engine::drivers::driver;
 use db_engine::engine::{Engine, MemberState, Printed, Request, Topology, UnfitUpgrade};
+use db_engine::holdings::Load;
 use db_engine::simulated::{Process, ProcessKind, Simulated};
 use db_engine::statement::{Answer, Statement};
 
@@ -135,6 +136,18 @@ fn databases_and_settings_of_each_are_as_the_stack_says() {
         let raised = ClusterSpec { data_replication: 5, ..cluster };
         let told = played.follow(&raised);
         assert_eq!(told, ["ALTER RANGE default CONFIGURE ZONE USING num_replicas = 5"]);
+    }
+}
+
+#[test]
+fn each_tells_how_much_it_stores_and_how_large_its_ranges_grow() {
+    for branch in Branch::ALL {
+        let mut played = Played::founded(branch, 3);
+        played.look();
+        played.sim.load(Load { databases: 1, groups: 4, bytes: 500 << 20, partitions: 1 }).unwrap();
+        let sizes = played.look().group_sizes.unwrap();
+        let largest = if matches!(branch, Branch::Znbase | Branch::Bini) { 64 } else { 512 };
+        assert_eq!((sizes.stored >> 20, sizes.largest >> 20), (6_000, largest), "{branch:?}");
     }
 }
 

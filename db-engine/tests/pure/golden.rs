@@ -22,6 +22,7 @@ fn cluster() -> ClusterSpec {
         queriers: Vec::new(),
         databases: BTreeMap::new(),
         seed_host: "control-0.plant-control.iot.svc.cluster.local".to_owned(),
+        split_for: Vec::new(),
         is_insecure: false,
     }
 }

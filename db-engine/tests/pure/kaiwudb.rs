@@ -1,10 +1,12 @@
 //! KaiwuDB: what its recorded answers mean, who may leave, and a simulated cluster that does as the real one was seen to do.
 
+mod split;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::{Branch, ClusterSpec, DatabaseSpec, EngineKind, PoolSpec, Role};
 use db_engine::drivers::driver;
-use db_engine::engine::{MemberState, Topology, UnfitUpgrade};
+use db_engine::engine::{MemberState, Topology, UnfitUpgrade, Unreadable};
 use db_engine::kaiwudb::compute;
 use db_engine::kaiwudb::dialect::kwdb::{CALLS, KWDB, TABLES};
 use db_engine::kaiwudb::zones::Zone;
@@ -44,14 +46,28 @@ fn status(moment: &str) -> Answer {
 }
 
 fn seen(status: Answer) -> Topology {
-    seen_with(status, table("replicas"))
+    read_with("status", &status).unwrap()
 }
 
-fn seen_with(status: Answer, replicas: Answer) -> Topology {
-    let others = ["nodes", "cluster", "health", "upgrading", "zones", "settings", "databases"];
-    let others = others.map(table).into_iter().chain([replicas]);
-    let answers: Vec<Answer> = std::iter::once(status).chain(others).collect();
-    driver(KWDB_KIND).read_topology(&answers).unwrap()
+/// Reads the recorded survey of four nodes, with another answer in the place of one.
+fn read_with(what: &str, other: &Answer) -> Result<Topology, Unreadable> {
+    let all = [
+        "status",
+        "nodes",
+        "cluster",
+        "health",
+        "upgrading",
+        "zones",
+        "settings",
+        "databases",
+        "replicas",
+    ];
+    let answers = all.map(|name| match name {
+        _ if name == what => other.clone(),
+        "status" => status("four nodes"),
+        _ => table(name),
+    });
+    driver(KWDB_KIND).read_topology(&answers)
 }
 
 fn spec() -> ClusterSpec {
@@ -78,7 +94,7 @@ fn nodes_are_read_by_their_addresses_with_all_they_hold() {
 /// No figure of the nodes says so then.
 #[test]
 fn a_cluster_that_has_just_begun_is_not_at_rest_before_its_ranges_have_their_replicas() {
-    let seen = seen_with(status("four nodes"), table("replicas soon after init"));
+    let seen = read_with("replicas", &table("replicas soon after init")).unwrap();
     assert_eq!(seen.why_not_idle().as_deref(), Some("17 ranges have too few replicas"));
 }
 

@@ -22,6 +22,7 @@ pub(crate) fn spec() -> ClusterSpec {
         queriers: Vec::new(),
         databases: BTreeMap::new(),
         seed_host: "cn-0".to_owned(),
+        split_for: Vec::new(),
         is_insecure: false,
     }
 }

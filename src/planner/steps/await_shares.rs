@@ -15,7 +15,7 @@ use crate::planner::facts::{durations, members};
 use crate::planner::input::PlanInput;
 use crate::wording::count;
 
-/// Adds a wait for each storing pool that gets members, and whose `scale_out` is `migrate`.
+/// Adds a wait for each storing pool that gets members, and whose `scale_out` is not `none`.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     for (name, cluster) in &input.desired.clusters {
         if driver(cluster.database.engine).evens_out_by_itself() {
@@ -33,9 +33,9 @@ fn await_shares(
     pool: &DesiredPool,
 ) {
     let declared = input.stack.clusters.get(name).and_then(|it| it.pools.get(&pool.name));
-    if declared.is_none_or(|declared| declared.scale_out != ScaleOut::Migrate) {
+    let Some(choice) = declared.map(|it| it.scale_out).filter(|it| *it != ScaleOut::None) else {
         return;
-    }
+    };
     // A cluster that is yet to begin has nothing to share out.
     let Some(DatabaseView::Seen(topology)) = input.observed.databases.get(name) else { return };
     let is_new = |address: &&String| !topology.members.contains_key(*address);
@@ -46,7 +46,8 @@ fn await_shares(
     let (members, held) =
         (count(new.len(), pool.title), driver(cluster.database.engine).words().held);
     let title = format!("wait for {members} of `{}` to hold a share of the {held}s", pool.set.name);
-    let because = "the pool's `scale_out` is `migrate`: the database moves them by itself";
+    let because =
+        format!("the pool's `scale_out` is `{}`: the database moves them by itself", choice.word());
     let after: BTreeSet<_> =
         settled(&pool.set).into_iter().chain([join_id(name, &pool.name)]).collect();
     let bytes = members::pool_bytes(input, pool).saturating_mul(new.len() as u64);

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::database_change::{DatabaseChange, Fact};
+use db_engine::database_change::{DatabaseChange, Fact, SPLIT};
 use db_engine::drivers::driver;
 use db_engine::engine::{Login, host};
 use db_engine::statement::HIDDEN;
@@ -54,6 +54,15 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, cluster: &
     };
     let changes = database::for_now(input, plan, (name, cluster), &topology, changes);
     database::tell_fewer_replicas(plan, &topology, &changes);
+    let (splits, changes): (Vec<_>, Vec<_>) = changes.into_iter().partition(|it| it.name == SPLIT);
+    for change in splits {
+        // Another size does no harm to replicas that are on their way.
+        let expects =
+            vec![Expect::OnlyMoves { object: pool.set.clone(), cluster: name.to_owned() }];
+        if let Some(step) = step(input, cluster, (name, pool), change, [login_id(name)].into()) {
+            plan.add_statement(name, SPLIT, Step { expects, ..step });
+        }
+    }
     let stays = |pool: &&DesiredPool| !facts::members::shrinks(input, pool);
     let mut after: BTreeSet<StepId> =
         cluster.pools.iter().filter(stays).flat_map(|pool| waits::there(name, pool)).collect();
@@ -104,7 +113,12 @@ pub fn step(
     };
     let is_quick = matches!(
         change.shows,
-        Fact::Quiet | Fact::Guarded | Fact::Set { .. } | Fact::Grows { .. } | Fact::Computes { .. }
+        Fact::Quiet
+            | Fact::Guarded
+            | Fact::Set { .. }
+            | Fact::Splits { .. }
+            | Fact::Grows { .. }
+            | Fact::Computes { .. }
     );
     let until = Until::Shown { cluster: name.to_owned(), fact: change.shows };
     // Should whoever restarts lead again, the next plan has it restart once more.
@@ -117,7 +131,13 @@ pub fn step(
     Some(Step { expects, until, ..step })
 }
 
-/// The step that sets it: all who restart or join come after.
+/// The step that has region groups cut smaller. Pools change after it: a split is due only while members are still to come, so an
+/// apply that ended between their start and the split would lose it.
+pub fn split_id(cluster: &str) -> StepId {
+    StepName::Tell(cluster, SPLIT).into()
+}
+
+/// The step that sets the password: all who restart or join come after.
 pub fn login_id(cluster: &str) -> StepId {
     StepName::Tell(cluster, PASSWORD).into()
 }

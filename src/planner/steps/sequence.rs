@@ -117,7 +117,8 @@ fn pools(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, cluster: &Desi
             let goes_on = lacks_members(other) && !members::is_rolled(input, pool);
             (restarts || anew && ends_pods || goes_on) && !lacks_members(pool) && peers(pool, other)
         });
-        let mut after = BTreeSet::from([change_database::login_id(name)]);
+        let mut after =
+            BTreeSet::from([change_database::login_id(name), change_database::split_id(name)]);
         let all = changed.iter().filter(|_| members::shrinks(input, pool));
         for other in earlier.chain(awaited).chain(all).filter(|_| !at_once) {
             after.extend(settled(&other.set));

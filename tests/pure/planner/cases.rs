@@ -96,7 +96,7 @@ impl Case {
     }
 }
 
-const CASES: [Case; 144] = [
+const CASES: [Case; 145] = [
     case("first-apply").first().more(&["plan.json", "graph.dot"]),
     case("first-apply-local").first(),
     case("interrupted-bring-up").first().trouble(config_nodes_only),
@@ -138,6 +138,7 @@ const CASES: [Case; 144] = [
     case("nodes-time-series-refused").first(),
     case("nodes-raise-nodes"),
     case("nodes-raise-migrate"),
+    case("nodes-raise-split").trouble(four_large_ranges),
     case("nodes-databases"),
     case("nodes-scale-in"),
     case("nodes-scale-in-refused"),

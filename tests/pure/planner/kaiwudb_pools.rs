@@ -18,7 +18,7 @@ const THREE: &str = include_str!("cases/nodes-compute-pool/before.toml");
 const WITH_TWO: &str = include_str!("cases/nodes-compute-pool/stack.toml");
 
 /// How much each member of a pool holds, by the database's own word.
-fn held(world: &Sandbox, stack: &Stack, pool: &str) -> Vec<u64> {
+pub(super) fn held(world: &Sandbox, stack: &Stack, pool: &str) -> Vec<u64> {
     let survey = block_on(survey::sight(world, stack, |_| ())).unwrap();
     let DatabaseView::Seen(Topology { members, .. }) = &survey.observed.databases["power"] else {
         panic!("it does not answer")

@@ -420,6 +420,12 @@ pub(super) fn a_year_of_data(sandbox: &Sandbox, _: &Stack) {
     assert!(sandbox.disturb(|cluster| cluster.load_database("tsdb/history", load).is_ok()));
 }
 
+/// Somebody fills four ranges of KaiwuDB nearly to the size at which it splits them by itself.
+pub(super) fn four_large_ranges(sandbox: &Sandbox, _: &Stack) {
+    let load = Load { databases: 1, groups: 4, bytes: 500 << 20, partitions: 1 };
+    assert!(sandbox.disturb(|cluster| cluster.load_database("tsdb/power", load).is_ok()));
+}
+
 /// Somebody makes two databases of three replicas, and writes to them.
 pub(super) fn vgroups_of_three(sandbox: &Sandbox, _: &Stack) {
     let load = Load { databases: 2, groups: 12, bytes: 1 << 30, partitions: 1 };

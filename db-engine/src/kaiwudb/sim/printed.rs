@@ -55,7 +55,8 @@ fn status(sim: &KaiwudbSim, now_ms: u64) -> Vec<Vec<Value>> {
             json!(node.replicas),
             json!(0),
             counts(sim.under_replicated()),
-            json!(0),
+            // One node tells the bytes of all here: only their sum is read.
+            counts(sim.stored()),
             json!(0),
             json!(0),
             json!(0),

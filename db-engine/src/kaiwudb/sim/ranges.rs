@@ -3,7 +3,9 @@
 use serde_json::json;
 
 use super::{KaiwudbSim, Node};
+use crate::cluster::Branch;
 use crate::statement::Table;
+use crate::topology::GroupSizes;
 
 /// How long one replica takes. Seen: 114 of them in some 45 s after a cluster began, 58 off a node within 90 s.
 const MOVE_MS: u64 = 400;
@@ -13,6 +15,9 @@ const OF_FIVE: u64 = 39;
 
 /// Replicas two nodes may differ by: that is how far the real one evens them out, at least.
 const UNEVEN: u64 = 3;
+
+/// No split makes more ranges than this: replicas move one by one here, and a load may be of any size.
+const RANGES_MAX: u64 = 4096;
 
 impl KaiwudbSim {
     /// Moves what is due by now.
@@ -29,6 +34,49 @@ impl KaiwudbSim {
     /// Moves all there is to move.
     pub(super) fn settle_all(&mut self) {
         while self.move_one() {}
+    }
+
+    /// How large a range may grow.
+    pub(super) fn largest(&self) -> u64 {
+        // `pkg/config/zone.go` of ZNBase, and `SHOW ZONE CONFIGURATIONS` of the others.
+        let first = if matches!(self.branch, Branch::Znbase | Branch::Bini) { 64 } else { 512 };
+        self.largest.unwrap_or(first << 20)
+    }
+
+    /// Cuts all ranges in two that are larger, each where it is, until none is.
+    pub(super) fn split_ranges(&mut self) {
+        while self.filled > 0
+            && self.bytes_each > self.largest()
+            && self.ranges + self.filled <= RANGES_MAX
+        {
+            let before = self.ranges;
+            self.ranges += self.filled;
+            (self.filled, self.bytes_each) = (self.filled * 2, self.bytes_each / 2);
+            let ranges = self.ranges;
+            let all = ranges * self.wanted();
+            for node in self.nodes.values_mut() {
+                node.replicas = node.replicas * ranges / before;
+            }
+            let there: u64 = self.nodes.values().map(|node| node.replicas).sum();
+            let holders =
+                self.nodes.values_mut().filter(|node| (1..ranges).contains(&node.replicas));
+            for node in holders.take(usize::try_from(all.saturating_sub(there)).unwrap_or(0)) {
+                node.replicas += 1;
+            }
+        }
+    }
+
+    /// Bytes of all replicas together.
+    pub(super) fn stored(&self) -> u64 {
+        self.bytes_each.saturating_mul(self.filled * self.wanted())
+    }
+
+    /// Takes over the sizes of a cluster that was seen elsewhere, with its data in as few ranges as can hold them.
+    pub(super) fn take_sizes(&mut self, GroupSizes { largest, stored }: GroupSizes) {
+        let copy = stored / self.wanted().max(1);
+        self.largest = Some(largest);
+        self.filled = copy.div_ceil(largest.max(1)).min(self.ranges);
+        self.bytes_each = copy / self.filled.max(1);
     }
 
     /// Whether there is something to move.

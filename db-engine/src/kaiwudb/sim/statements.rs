@@ -92,6 +92,12 @@ impl KaiwudbSim {
         let place = text.find(" CONFIGURE ZONE ").unwrap_or(text.len());
         let (zone, said) = text.split_at(place);
         let Some(zone) = zone.strip_prefix("ALTER ") else { return unparsed() };
+        if let Some((_, largest)) = said.split_once(" range_max_bytes = ") {
+            let Ok(largest) = largest.parse() else { return unparsed() };
+            self.largest = Some(largest);
+            self.split_ranges();
+            return Answer::Accepted;
+        }
         let number = said.strip_prefix(" CONFIGURE ZONE USING num_replicas = ");
         let number = number.and_then(|it| it.parse().ok());
         let database = databases::of_zone(zone).filter(|name| *name != "system");

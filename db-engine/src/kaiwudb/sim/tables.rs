@@ -24,7 +24,7 @@ pub(super) fn table(sim: &KaiwudbSim, text: &str, now_ms: u64) -> Option<Table> 
             // Until all have written them down anew, they say what was before.
             let outdated = sim.outdated(now_ms);
             let fewer = if outdated > 0 { 0 } else { sim.under_replicated() };
-            vec![["0".to_owned(), fewer.to_string(), outdated.to_string()].map(Value::from).into()]
+            vec![[0, fewer, outdated, sim.stored()].map(|it| json!(it.to_string())).into()]
         }
         it if it == tables.zones => zones(sim),
         it if it == tables.databases => sim.listed_databases(),
@@ -106,13 +106,15 @@ impl KaiwudbSim {
         let direct = self.dialect().direct.as_ref();
         if let Some([_, _]) = direct.map(|direct| direct.tables.zones.columns) {
             let config = format!(
-                "range_min_bytes: 134217728\nnum_replicas: {replicas}\nconstraints: {constraints}\n"
+                "range_max_bytes: {}\nnum_replicas: {replicas}\nconstraints: {constraints}\n",
+                self.largest()
             );
             return vec![json!(target), json!(config)];
         }
         vec![json!(format!(
-            "ALTER {target} CONFIGURE ZONE USING\n\trange_min_bytes = 16777216,\n\tnum_replicas = {replicas},\n\t\
-             constraints = '{constraints}',\n\tlease_preferences = '[]'"
+            "ALTER {target} CONFIGURE ZONE USING\n\trange_max_bytes = {},\n\tnum_replicas = {replicas},\n\t\
+             constraints = '{constraints}',\n\tlease_preferences = '[]'",
+            self.largest()
         ))]
     }
 }

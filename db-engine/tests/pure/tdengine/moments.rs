@@ -26,6 +26,7 @@ pub(crate) fn spec() -> ClusterSpec {
         queriers: Vec::new(),
         databases: [].into(),
         seed_host: td(0),
+        split_for: Vec::new(),
         is_insecure: false,
     }
 }

@@ -49,6 +49,7 @@ fn mark(version: &str, answer: &str, folder: &Path) -> Option<bool> {
         queriers: Vec::new(),
         databases: BTreeMap::new(),
         seed_host: address("td-0"),
+        split_for: Vec::new(),
         is_insecure: false,
     };
     let pool = PoolSpec {
