@@ -1,15 +1,14 @@
 //! KaiwuDB: what its recorded answers mean, who may leave, and a simulated cluster that does as the real one was seen to do.
 
 mod split;
+mod traps;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::{Branch, ClusterSpec, DatabaseSpec, EngineKind, PoolSpec, Role};
 use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology, UnfitUpgrade, Unreadable};
-use db_engine::kaiwudb::compute;
-use db_engine::kaiwudb::dialect::kwdb::{CALLS, KWDB, TABLES};
-use db_engine::kaiwudb::zones::Zone;
+use db_engine::kaiwudb::dialect::kwdb::{CALLS, TABLES};
 use db_engine::simulated::{Process, ProcessKind, Simulated};
 use db_engine::statement::{Answer, Statement, Table};
 use serde_json::Value;
@@ -106,33 +105,6 @@ fn a_decommissioned_node_that_holds_nothing_has_left() {
     assert_eq!(seen.members.len(), 3);
 }
 
-/// The nodes themselves tell each other soon that it holds nothing; the index of all ranges still has 41 replicas on it.
-#[test]
-fn a_killed_node_still_counts_for_what_is_on_it() {
-    let Answer::Table(killed) = status("one was killed") else { panic!("a table") };
-    let Answer::Table(mut all) = status("four nodes") else { panic!("a table") };
-    all.rows[3] = killed.rows[0].clone();
-    let seen = seen(Answer::Table(all));
-    let member = &seen.members["power-data-3.x"];
-    assert_eq!((member.state, member.regions), (MemberState::Unknown, 41));
-    let engine = driver(KWDB_KIND);
-    assert!(engine.remove_member(&spec(), &seen, "power-data-0.x").is_err());
-    let given_up = engine.remove_lost_member(&spec(), &seen, "power-data-3.x").unwrap();
-    assert_eq!(given_up.text, "node decommission 4");
-}
-
-/// With three of them nothing would move, and no figure would tell.
-#[test]
-fn no_node_leaves_where_fewer_would_stay_than_there_are_replicas() {
-    let engine = driver(KWDB_KIND);
-    let mut seen = seen(status("four nodes"));
-    let told = engine.remove_member(&spec(), &seen, "power-data-3.x").unwrap();
-    assert_eq!(told.text, "node decommission 4");
-    seen.members.remove("power-data-3.x");
-    let refused = engine.remove_member(&spec(), &seen, "power-data-2.x").unwrap_err();
-    assert!(refused.reason.contains("2 nodes would stay, but ranges have 3"), "{refused:?}");
-}
-
 #[test]
 fn releases_that_cannot_read_the_data_are_told_from_those_that_take_a_step_before() {
     let engine = driver(KWDB_KIND);
@@ -190,26 +162,6 @@ fn a_cluster_begins_once_it_is_told_and_then_makes_its_replicas() {
 }
 
 #[test]
-fn a_node_leaves_when_it_is_empty_and_comes_back_empty_on_its_old_store() {
-    let mut sim = founded(4);
-    look(&mut sim, 200_000);
-    let before = look(&mut sim, 201_000).members["power-data-3.x"].regions;
-    assert!(before > 30);
-    say(&mut sim, 0, "node decommission 4", 201_000);
-    let leaving = &look(&mut sim, 203_000).members["power-data-3.x"];
-    assert_eq!(leaving.state, MemberState::Leaving);
-    assert!(!look(&mut sim, 300_000).members.contains_key("power-data-3.x"));
-    sim.member_down("power-data-3.x", 301_000);
-    sim.member_up(&process(3, "a"), 302_000);
-    assert!(sim.is_ready("power-data-3.x", 310_000), "all green");
-    assert!(!look(&mut sim, 400_000).members.contains_key("power-data-3.x"), "and never one again");
-    // On an empty store it is another one.
-    sim.member_down("power-data-3.x", 401_000);
-    sim.member_up(&process(3, "b"), 402_000);
-    assert_eq!(look(&mut sim, 500_000).members["power-data-3.x"].id, 5);
-}
-
-#[test]
 fn with_as_many_nodes_as_replicas_nobody_is_emptied() {
     let mut sim = founded(3);
     look(&mut sim, 120_000);
@@ -220,46 +172,15 @@ fn with_as_many_nodes_as_replicas_nobody_is_emptied() {
     assert!(look(&mut sim, 602_000).all_run());
 }
 
-fn zone(row: &[Value]) -> Zone<'_> {
-    Zone { target: row[0].as_str().unwrap(), config: row[1].as_str().unwrap() }
-}
-
-/// As real zones say it, and as five replicas of the database's own ranges would wait for ever for a fifth node that takes none.
-#[test]
-fn data_keep_off_nodes_that_only_compute() {
-    let Answer::Table(zones) = table("zones that keep off") else { panic!("a table") };
-    let zones: Vec<Zone<'_>> = zones.rows.iter().map(|row| zone(row)).collect();
-    let open = |zones: &[Zone<'_>]| compute::open_zones(&KWDB.zones, "3.2.1", zones).len();
-    assert_eq!((open(&zones), open(&zones[1..])), (0, 1));
-
-    let mut sim = founded(3);
-    look(&mut sim, 120_000);
-    for node in 3..5 {
-        let mut process = process(node, "a");
-        process.env.insert("KWBASE_LOCALITY".to_owned(), "role=compute".to_owned());
-        sim.member_up(&process, 121_000);
+fn pool() -> PoolSpec {
+    PoolSpec {
+        role: Role::Mixed,
+        domain: "power-data.plant.svc.cluster.local".to_owned(),
+        memory_bytes: 8 << 30,
+        cpu_milli: 4000,
+        settings: BTreeMap::new(),
+        apart: BTreeSet::new(),
     }
-    let seen = look(&mut sim, 300_000);
-    assert!(seen.members["power-data-3.x"].regions > 0 && seen.queriers.is_empty(), "{seen:?}");
-    let queriers = vec!["power-data-3.x".to_owned(), "power-data-4.x".to_owned()];
-    let cluster = ClusterSpec { queriers, ..spec() };
-    let change = compute::due(&KWDB.zones, &cluster, &seen).unwrap();
-    let text = change.statement.unwrap().text;
-    let without_fewer = text.split("; ").filter(|one| !one.contains("num_replicas"));
-    let without_fewer = without_fewer.collect::<Vec<&str>>().join("; ");
-    let mut stuck = sim.clone();
-    say(&mut stuck, 0, &without_fewer, 301_000);
-    assert!(look(&mut stuck, 3_600_000).why_not_idle().unwrap().contains("too few replicas"));
-    say(&mut sim, 0, &text, 301_000);
-    let seen = look(&mut sim, 3_600_000);
-    assert_eq!(seen.why_not_idle(), None);
-    assert_eq!(seen.queriers.iter().map(|it| seen.members[it].regions).sum::<u64>(), 0);
-    assert!(
-        change.shows.holds(&seen).is_ok() && compute::due(&KWDB.zones, &cluster, &seen).is_none()
-    );
-    // It may leave though only three others stay.
-    let leaves = driver(KWDB_KIND).remove_member(&cluster, &seen, "power-data-4.x");
-    assert_eq!(leaves.unwrap().text, "node decommission 5");
 }
 
 /// What a node runs, against a file beside those of the other engines.
@@ -267,14 +188,7 @@ fn data_keep_off_nodes_that_only_compute() {
 fn a_node_runs_what_its_golden_says() {
     let first = "power-data-0.power-data.plant.svc.cluster.local".to_owned();
     let cluster = ClusterSpec { seed_host: first, ..spec() };
-    let pool = PoolSpec {
-        role: Role::Mixed,
-        domain: "power-data.plant.svc.cluster.local".to_owned(),
-        memory_bytes: 8 << 30,
-        cpu_milli: 4000,
-        settings: BTreeMap::new(),
-        apart: BTreeSet::new(),
-    };
+    let pool = pool();
     for branch in Branch::ALL {
         let workload =
             |cluster: &ClusterSpec| driver(EngineKind::Kaiwudb(branch)).workload(cluster, &pool);

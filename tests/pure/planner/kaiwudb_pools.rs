@@ -11,7 +11,7 @@ use tsinfra::lock::Lock;
 use tsinfra::observed::DatabaseView;
 use tsinfra::plan::selection::Selection;
 
-use super::mishaps::within;
+use super::mishaps::{dnodes_scaled_by_hand, record_deleted, within};
 use super::*;
 
 const THREE: &str = include_str!("cases/nodes-compute-pool/before.toml");
@@ -134,6 +134,35 @@ fn a_mixed_pool_by_another_name_is_refused_for_that_alone() {
     let rules: Vec<&str> = renamed.blocked.iter().map(|it| it.rule.word()).collect();
     // The volumes are those of the members that it would come beside.
     assert_eq!(rules, ["founder", "volumes"], "{:#?}", renamed.blocked);
+}
+
+/// Pods that are not ready look the same after a restart as before `init`; the claims tell which it is.
+#[test]
+fn nodes_that_are_not_ready_after_a_restart_are_not_founded_again() {
+    let (world, three) = (sandbox(), stack(THREE));
+    let founds = |plan: &Plan| plan.steps.values().any(|step| step.title.ends_with("`init`"));
+    assert!(founds(&apply_all(&world, &three)));
+    record_deleted(&world, &three);
+    for ordinal in 0..3 {
+        let pod = within(Kind::Pod, &format!("power-data-{ordinal}"));
+        world.disturb(|cluster| cluster.crash(&pod, Duration::from_secs(5)));
+    }
+    for second in 0..15 {
+        assert!(!founds(&plan(&world, &three)), "after {second} s");
+        rest(&world, 1);
+    }
+}
+
+#[test]
+fn a_node_that_was_scaled_away_by_hand_is_decommissioned_by_consent() {
+    let (world, three) = (sandbox(), stack(THREE));
+    apply_all(&world, &stack(&THREE.replace("nodes     = 3", "nodes     = 4")));
+    rest(&world, 120);
+    dnodes_scaled_by_hand(&world, &three);
+    assert!(plan(&world, &three).steps.is_empty());
+    let agreed = plan_for(&world, &three, Purpose::Apply, &["Pod/tsdb/power-data-3".into()]);
+    assert!(run(&world, &agreed).is_complete(&agreed));
+    assert_eq!(held(&world, &three, "power-data-"), [57; 3]);
 }
 
 /// Lowers four nodes to three, one of which crashes meanwhile: then nothing moves, and no figure of KaiwuDB tells. `hear` is told
