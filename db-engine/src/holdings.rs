@@ -8,7 +8,8 @@ use crate::placement::layout::{Duty, Group, Kind, Layout, Member, Odd, Replica};
 /// Who holds what in one cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holdings {
-    /// The members that can hold regions, by their internal address, in the order of their ids.
+    /// The members that can hold regions, by their internal address, in the order of their ids. A member's place in the layout
+    /// is its place here, not its id: `Topology::members` has the id by the address.
     pub members: Vec<String>,
     /// The ids of region groups, in ascending order: a group's place in the layout is its place here.
     pub groups: Vec<i64>,
