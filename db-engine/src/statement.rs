@@ -65,7 +65,7 @@ impl Statement {
     }
 }
 
-/// Whether a statement reads or changes: engines take the two at different doors.
+/// Whether a statement reads or changes: engines take the two at different endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {

@@ -1,4 +1,4 @@
-//! Planning and applying hold their laws on the sandbox, over generated stacks and over told cases.
+//! Planning and applying hold their laws on the sandbox, over generated stacks and over single cases.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says so by panicking")]
 
 mod admission;
@@ -21,7 +21,6 @@ mod filled;
 mod granted;
 mod growth;
 mod half_deleted;
-mod halves;
 mod identity;
 mod idle;
 mod interrupted;
@@ -33,6 +32,7 @@ mod locked;
 mod lost;
 mod migrated;
 mod mishaps;
+mod missing_volumes;
 mod modules;
 mod moved;
 mod moving;
@@ -40,15 +40,15 @@ mod ownership;
 mod pages;
 mod preparing;
 mod reasons;
+mod recreated;
 mod refusals;
-mod remade;
+mod regressions;
 mod restless;
 mod resumed;
 mod schema;
 mod selected;
 mod sketch;
 mod stale;
-mod told;
 mod waits;
 mod watched;
 

@@ -139,10 +139,10 @@ fn fit(cluster: &ClusterSpec, address: &str, member: &TopologyMember) -> Result<
 pub(super) fn enough_stay(
     cluster: &ClusterSpec,
     topology: &Topology,
-    leaver: &str,
+    leaving: &str,
 ) -> Result<(), Unfit> {
     let stores = |(address, member): &(&String, &TopologyMember)| {
-        member.kind == "DataNode" && *address != leaver && !topology.queriers.contains(*address)
+        member.kind == "DataNode" && *address != leaving && !topology.queriers.contains(*address)
     };
     let stay = topology.members.iter().filter(stores).count();
     let replicas = cluster.schema_replication.max(cluster.data_replication);

@@ -1,7 +1,7 @@
-//! The REST v2 door of a DataNode, as bytes: requests, answers, and both in reverse for the twin.
+//! The REST v2 endpoint of a DataNode, as bytes: requests, answers, and both in reverse for the twin.
 //!
 //! All shapes are those recorded from 2.0.1-beta. Answers are column-oriented: `values` holds one
-//! list for each of `column_names`, and is `[]` when there are no rows. The door for the table dialect asks for the name of a
+//! list for each of `column_names`, and is `[]` when there are no rows. The endpoint for the table dialect asks for the name of a
 //! database, and has one list for each row instead. Refusals come as HTTP 200
 //! with `code` and `message`; 401 is used for codes 800 (no credentials) and 801 (wrong ones). What
 //! is not JSON (an HTML page with status 404, 405, 415 or 500) is no answer at all.
@@ -29,7 +29,7 @@ const ANY_DATABASE: &str = "information_schema";
 /// asked in parts.
 const TABLE_ROWS_MAX: u32 = 1_000_000;
 
-/// The refusal of a statement sent to the door for the other kind (recorded for both directions).
+/// The refusal of a statement sent to the endpoint for the other kind (recorded for both directions).
 pub const WRONG_DOOR: (i64, &str) = (301, "EXECUTE_STATEMENT_ERROR");
 
 const SUCCESS: i64 = 200;

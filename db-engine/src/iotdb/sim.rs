@@ -1,6 +1,6 @@
 //! A simulated IoTDB cluster: who has joined, and what it answers. Plain data, no clock inside.
 //!
-//! It serves the embedded sandbox and, behind a REST door, the protocol twin of the live tests.
+//! It serves the embedded sandbox and, behind a REST endpoint, the protocol twin of the live tests.
 //! Everything is as recorded from 2.0.1-beta, and what is removed by statements from 2.0.7, unless a comment says
 //! otherwise; the version string given by the caller is only shown.
 //! Rows are not simulated: there are as many regions as it is loaded with, and at first none.

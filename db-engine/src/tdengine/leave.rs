@@ -98,11 +98,11 @@ fn fewer_replicas(cluster: &ClusterSpec, topology: &Topology, unfit: Unfit) -> U
 /// As many dnodes that store stay as the database with the most replicas has, and they have room for what it holds.
 pub(super) fn enough_stay(
     topology: &Topology,
-    leaver: &str,
+    leaving: &str,
     member: &TopologyMember,
 ) -> Result<(), Unfit> {
     let stores = |(address, one): &(&String, &TopologyMember)| {
-        *address != leaver && one.regions_max.is_some_and(|most| most > 0)
+        *address != leaving && one.regions_max.is_some_and(|most| most > 0)
     };
     let stay = topology.members.iter().filter(stores).count();
     let replicas = topology.replicas().max(1);

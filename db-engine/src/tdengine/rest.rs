@@ -1,4 +1,4 @@
-//! The REST door of taosAdapter, as bytes: requests, answers, and both in reverse for the twin.
+//! The REST endpoint of taosAdapter, as bytes: requests, answers, and both in reverse for the twin.
 //!
 //! All shapes are those recorded from taosAdapter 3.3.7.5. A request is one statement as plain text; of two it runs the
 //! first and says nothing of the other. Answers are rows under `column_meta`; a change answers one row of the single

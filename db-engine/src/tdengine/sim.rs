@@ -1,6 +1,6 @@
 //! A simulated TDengine cluster: who has joined, what is under way, and what it answers. Plain data, no clock inside.
 //!
-//! It serves the embedded sandbox and, behind a REST door, the protocol twin of the live tests. Everything is as recorded
+//! It serves the embedded sandbox and, behind a REST endpoint, the protocol twin of the live tests. Everything is as recorded
 //! from TSDB-OSS 3.3.7.5 unless a comment says otherwise; a later version given by the caller is only shown. Rows are not
 //! simulated. Every change is answered as soon as its checks have passed and then goes on in time, while the real
 //! server answers at the end. When a process ends it is taken for a graceful end.

@@ -253,8 +253,8 @@ fn a_cluster_goes_on_as_it_was_seen() {
     let mut seen = read(&mut sim, "dn-0", 20_000);
     seen.cluster_id = "seen elsewhere".to_owned();
     seen.members.get_mut("dn-1").unwrap().id = 17;
-    let leaver = seen.members.get_mut("dn-2").unwrap();
-    (leaver.id, leaver.state) = (12, MemberState::Leaving);
+    let leaving = seen.members.get_mut("dn-2").unwrap();
+    (leaving.id, leaving.state) = (12, MemberState::Leaving);
     let mut other = grown();
     up(&mut other, "dn-3", 20_000);
     other.goes_on_as(&seen, 30_000);

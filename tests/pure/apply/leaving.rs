@@ -4,14 +4,14 @@ use tsinfra::apply::leaving::{Memory, needs_no_telling};
 
 use super::*;
 
-const LEAVER: &str = "hot-1.hot.svc";
+const LEAVING: &str = "hot-1.hot.svc";
 
 fn until() -> Until {
-    Until::Left { cluster: "plant".to_owned(), address: LEAVER.to_owned(), id: 1 }
+    Until::Left { cluster: "plant".to_owned(), address: LEAVING.to_owned(), id: 1 }
 }
 
 fn seen(state: MemberState) -> Observed {
-    database(members(&[(LEAVER, state)]))
+    database(members(&[(LEAVING, state)]))
 }
 
 /// How each of these looks is judged, by what came before it.

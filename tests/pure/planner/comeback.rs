@@ -8,8 +8,8 @@ use tsinfra::plan::rule::Rule;
 use tsinfra::plan::step::StepId;
 
 use super::filled::topology;
-use super::halves::changed;
 use super::mishaps::{edit, within};
+use super::missing_volumes::changed;
 use super::selected;
 use super::*;
 

@@ -6,7 +6,7 @@ use db_engine::statement::{Answer, Statement};
 use tsinfra::plan::step::Step;
 
 use super::filled::topology;
-use super::halves::changed;
+use super::missing_volumes::changed;
 use super::*;
 
 const ELASTIC: &str = include_str!("../../../stacks/iotdb-elastic.toml");

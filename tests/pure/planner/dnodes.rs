@@ -15,9 +15,9 @@ use tsinfra::plan::rule::Rule;
 use tsinfra::plan::step::{Action, Risk, StepId, Until};
 
 use super::apart::{rules, world};
-use super::halves::changed;
 use super::interrupted::pass;
 use super::mishaps::{edit, within};
+use super::missing_volumes::changed;
 use super::*;
 
 const STACK: &str = r#"

@@ -4,7 +4,7 @@ use db_engine::engine::host;
 use db_engine::simulated::Simulated;
 
 use super::filled::topology;
-use super::halves::changed;
+use super::missing_volumes::changed;
 use super::*;
 
 const THREE: &str = include_str!("cases/config-nodes-exchanged/before.toml");

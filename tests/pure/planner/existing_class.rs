@@ -8,8 +8,8 @@ use tsinfra::plan::{Blocked, Operation};
 
 use super::comeback::machine_of;
 use super::filled::topology;
-use super::halves::changed;
 use super::mishaps::{create, edit, within};
+use super::missing_volumes::changed;
 use super::*;
 
 const STACK: &str = r#"

@@ -3,9 +3,9 @@
 use tsinfra::plan::step::{Action, Expect};
 
 use super::apart::{CLOUD, LOCAL, rules, world};
-use super::halves::{changed, offering};
 use super::interrupted::pass;
 use super::mishaps::within;
+use super::missing_volumes::{changed, offering};
 use super::*;
 
 /// For good.

@@ -113,7 +113,8 @@ fn regions_under_simple_consensus_are_not_planned_to_move() {
         "[cluster.history.iotdb]\nsettings.data_region_consensus_protocol_class = \"{class}\""
     );
     let of = |choice| {
-        let text = super::halves::changed(&text(3, choice), "[cluster.history.iotdb]", &settings);
+        let text =
+            super::missing_volumes::changed(&text(3, choice), "[cluster.history.iotdb]", &settings);
         stack(
             &text
                 .replace("_replication   = 2", "_replication   = 1")

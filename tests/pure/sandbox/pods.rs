@@ -133,7 +133,7 @@ fn a_sandbox_is_furnished_with_what_a_stack_expects_and_only_once() {
 }
 
 #[test]
-fn stirring_lets_time_pass_until_something_changes_and_no_longer() {
+fn waiting_for_a_change_lets_time_pass_until_something_changes_and_no_longer() {
     let sandbox = prepared();
     create(&sandbox, &key(Kind::StatefulSet, "db"), set(1, "cloud", "db:1")).unwrap();
     let scope = Scope::default();

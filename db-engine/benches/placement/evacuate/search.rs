@@ -88,12 +88,12 @@ impl<'a> State<'a> {
         takes.map(|(place, _)| place).collect()
     }
 
-    fn add(&mut self, replica: &Leaver, to: u32) {
+    fn add(&mut self, replica: &LeavingReplica, to: u32) {
         self.counts[to as usize] += 1;
         self.of_database[replica.database][to as usize] += 1;
     }
 
-    fn take_off(&mut self, replica: &Leaver, to: u32) {
+    fn take_off(&mut self, replica: &LeavingReplica, to: u32) {
         self.counts[to as usize] -= 1;
         self.of_database[replica.database][to as usize] -= 1;
     }
@@ -121,7 +121,7 @@ impl<'a> State<'a> {
 }
 
 /// A replica that leaves.
-struct Leaver {
+struct LeavingReplica {
     place: usize,
     group: u32,
     database: usize,
@@ -132,7 +132,7 @@ struct Leaver {
 
 /// A search in depth, as far as it has come.
 struct Batch {
-    replicas: Vec<Leaver>,
+    replicas: Vec<LeavingReplica>,
     /// The candidate to try next for each replica assigned, and for the one that is to be.
     next: Vec<usize>,
     to: Vec<u32>,
@@ -145,7 +145,7 @@ impl Batch {
     fn of(state: &State<'_>, places: &[usize]) -> Self {
         let layout = state.layout;
         let mut random = Random(state.random.0 + places[0] as u64);
-        let leaver = |place: &usize| {
+        let leaving = |place: &usize| {
             let group = layout.group_of(*place);
             let mut left = state.candidates(*place);
             let count = left.len();
@@ -154,9 +154,9 @@ impl Batch {
             let others =
                 holders.filter(|it| layout.member(*it).duty == Duty::TakesAndGives).collect();
             let database = layout.group(group).database as usize;
-            Leaver { place: *place, group, database, candidates, others }
+            LeavingReplica { place: *place, group, database, candidates, others }
         };
-        let replicas = places.iter().map(leaver).collect();
+        let replicas = places.iter().map(leaving).collect();
         let most = state.counts.iter().max().copied().unwrap_or(0);
         let of_database = state.of_database.iter().flatten().max().copied().unwrap_or(0);
         Self {

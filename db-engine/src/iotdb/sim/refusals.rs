@@ -9,7 +9,7 @@ pub(super) fn refused(code: i64, message: String) -> Answer {
     Answer::Refused { code, message }
 }
 
-/// A reading statement at the door for changes, or the other way round.
+/// A reading statement at the endpoint for changes, or the other way round.
 pub(super) fn wrong_door() -> Answer {
     let (code, message) = WRONG_DOOR;
     refused(code, message.to_owned())

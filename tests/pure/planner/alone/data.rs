@@ -87,7 +87,7 @@ fn data_go_only_where_the_tier_and_the_class_say_so() {
 
 /// Rule 8: a volume that was held for a claim, and is another one's by now, is not purged.
 #[test]
-fn a_condemned_volume_that_was_given_to_another_claim_is_not_purged() {
+fn a_volume_to_purge_that_was_given_to_another_claim_is_not_purged() {
     let (world, stack) = applied();
     let claim = within(Kind::PersistentVolumeClaim, "data-history-data-0");
     for (owner, purged) in [("", true), ("of-another-claim", false)] {
@@ -113,7 +113,7 @@ fn a_condemned_volume_that_was_given_to_another_claim_is_not_purged() {
 /// Rule 8: what is purged is the volume that was meant, held for that very claim, and let go by it.
 /// Whatever a plan says, this is asked of the very state that is then written to.
 #[test]
-fn a_volume_is_purged_only_as_it_was_condemned_and_once_it_is_released() {
+fn a_volume_is_purged_only_as_it_was_marked_and_once_it_is_released() {
     let key = ObjectKey::global(Kind::PersistentVolume, "pv");
     let released = json!({
         "metadata": { "uid": "v", "annotations": { ANNOTATION_CONDEMNED: "c" } },

@@ -8,7 +8,7 @@ use super::*;
 
 const THREE: &str = include_str!("../cases/scale-in/before.toml");
 const TWO: &str = include_str!("../cases/scale-in/stack.toml");
-const LEAVER: &str = "history-data-2";
+const LEAVING: &str = "history-data-2";
 
 fn three() -> Sandbox {
     let world = sandbox();
@@ -33,11 +33,11 @@ fn topology(seen: &mut Observed) -> &mut db_engine::engine::Topology {
 }
 
 fn drain() -> StepId {
-    id(&format!("drain/Pod/tsdb/{LEAVER}"))
+    id(&format!("drain/Pod/tsdb/{LEAVING}"))
 }
 
 fn claim() -> ObjectKey {
-    within(Kind::PersistentVolumeClaim, &format!("data-{LEAVER}"))
+    within(Kind::PersistentVolumeClaim, &format!("data-{LEAVING}"))
 }
 
 fn less(world: &Sandbox, change: impl FnOnce(&mut Observed)) -> Plan {
@@ -87,9 +87,9 @@ fn members_leave_one_after_the_other() {
 #[test]
 fn a_member_is_told_to_leave_only_while_it_stays() {
     let world = three();
-    let leaving = less(&world, |seen| listed(seen, LEAVER).state = MemberState::Leaving);
+    let leaving = less(&world, |seen| listed(seen, LEAVING).state = MemberState::Leaving);
     assert_eq!(leaving.steps[&drain()].action, Action::Await);
-    let left = less(&world, |seen| drop(topology(seen).members.remove(&address(LEAVER))));
+    let left = less(&world, |seen| drop(topology(seen).members.remove(&address(LEAVING))));
     assert!(!left.steps.contains_key(&drain()));
     assert_eq!(left.blocked, vec![]);
 }
@@ -126,9 +126,9 @@ fn a_claim_that_was_left_goes_only_when_its_member_has_left() {
     let shrunk = |seen: &mut Observed| {
         let set = within(Kind::StatefulSet, "history-data");
         value(seen, &set)["spec"]["replicas"] = json!(2);
-        seen.objects.remove(&within(Kind::Pod, LEAVER));
+        seen.objects.remove(&within(Kind::Pod, LEAVING));
     };
-    let gone = |seen: &mut Observed| drop(topology(seen).members.remove(&address(LEAVER)));
+    let gone = |seen: &mut Observed| drop(topology(seen).members.remove(&address(LEAVING)));
     let goes = |plan: &Plan| plan.steps.contains_key(&id(&format!("delete/{}", claim())));
     assert!(goes(&less(&world, |seen| {
         shrunk(seen);
@@ -138,20 +138,20 @@ fn a_claim_that_was_left_goes_only_when_its_member_has_left() {
     let lost = |regions| {
         less(&world, |seen| {
             shrunk(seen);
-            let member = listed(seen, LEAVER);
+            let member = listed(seen, LEAVING);
             (member.state, member.regions) = (MemberState::Unknown, regions);
         })
     };
     assert!(!goes(&lost(2)));
-    assert!(lost(2).notes.iter().any(|note| note.contains(LEAVER)), "{:#?}", lost(2).notes);
+    assert!(lost(2).notes.iter().any(|note| note.contains(LEAVING)), "{:#?}", lost(2).notes);
     // Nothing is lost with one that holds nothing.
     let empty = lost(0);
     assert!(empty.steps[&id(&format!("delete/{}", claim()))].after.contains(&drain()));
     let pod_is_there = less(&world, |seen| {
-        let pod = seen.objects[&within(Kind::Pod, LEAVER)].clone();
+        let pod = seen.objects[&within(Kind::Pod, LEAVING)].clone();
         shrunk(seen);
         gone(seen);
-        seen.objects.insert(within(Kind::Pod, LEAVER), pod);
+        seen.objects.insert(within(Kind::Pod, LEAVING), pod);
     });
     assert!(!goes(&pod_is_there));
     let silent = less(&world, |seen| {
@@ -180,7 +180,7 @@ fn a_drain_and_a_restart_never_go_side_by_side() {
     assert!(rolling.steps[&drain()].expects.contains(&Expect::Ready { object: set.clone() }));
     let larger = stack(&THREE.replace("memory = \"8Gi\"", "memory = \"9Gi\""));
     let leaving = plan_of(&world, &larger, Purpose::Apply, |seen| {
-        listed(seen, LEAVER).state = MemberState::Leaving;
+        listed(seen, LEAVING).state = MemberState::Leaving;
     });
     let set = set.to_string();
     assert!(rules(&leaving).contains(&("quorum", set.as_str())), "{:#?}", leaving.blocked);
@@ -192,12 +192,12 @@ fn a_claim_goes_after_a_pod_that_is_still_stopping() {
     let world = three();
     let plan = less(&world, |seen| {
         value(seen, &within(Kind::StatefulSet, "history-data"))["spec"]["replicas"] = json!(2);
-        topology(seen).members.remove(&address(LEAVER));
-        let pod = value(seen, &within(Kind::Pod, LEAVER));
+        topology(seen).members.remove(&address(LEAVING));
+        let pod = value(seen, &within(Kind::Pod, LEAVING));
         pod["metadata"]["deletionTimestamp"] = json!("2026-11-22T09:00:00Z");
     });
     let goes = &plan.steps[&id(&format!("delete/{}", claim()))];
-    assert!(goes.after.contains(&id(&format!("stopped/Pod/tsdb/{LEAVER}"))), "{goes:#?}");
+    assert!(goes.after.contains(&id(&format!("stopped/Pod/tsdb/{LEAVING}"))), "{goes:#?}");
 }
 
 /// What leaves one pool can go to the members that come to another.

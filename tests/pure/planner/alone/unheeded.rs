@@ -4,7 +4,7 @@
 use db_engine::engine::{MemberState, Topology};
 use tsinfra::observed::DatabaseView;
 
-use super::super::halves::changed;
+use super::super::missing_volumes::changed;
 use super::*;
 
 const DNODES: &str = include_str!("../cases/dnodes-first-apply/stack.toml");
