@@ -85,49 +85,55 @@ impl Outcome {
 }
 
 /// A run: the world, the plan, and whom to tell.
-struct Run<'a, W: World, T: FnMut(&Event)> {
-    world: &'a W,
+struct Run<'a> {
+    world: &'a dyn World,
     plan: &'a Plan,
     stop: &'a AtomicBool,
-    tell: RefCell<T>,
+    tell: RefCell<&'a mut dyn FnMut(&Event)>,
 }
 
 /// Runs a plan. `stop` is set by the first Ctrl-C: from then on nothing starts and no wait goes
 /// on. Events go to `tell` in the order they happen; `hear` is told who has the lock, and
 /// from whom it was taken over.
-pub async fn run<W: World>(
-    world: &W,
+pub async fn run(
+    world: &dyn World,
     plan: &Plan,
     claim: &LockRequest,
     stop: &AtomicBool,
-    tell: impl FnMut(&Event),
-    hear: impl FnMut(&News),
+    mut tell: impl FnMut(&Event),
+    mut hear: impl FnMut(&News),
 ) -> Outcome {
-    let run = Run { world, plan, stop, tell: RefCell::new(tell) };
-    let mut outcome = Outcome::default();
-    if !run.is_still_so(&mut outcome).await {
-        return outcome;
-    }
-    run.make_namespace(&mut outcome).await;
-    if outcome.ended.is_empty() && !stop.load(Ordering::Relaxed) {
-        match hold::take(world, &plan.namespace, &plan.stack, claim, stop, hear).await {
-            Ok(hold) => {
-                let ends = run.held(&hold, &mut outcome).await;
-                // A request whose answer never came may still be carried out: whoever comes next
-                // waits until it cannot any more, as after a holder that died.
-                match (ends, outcome.is_in_doubt()) {
-                    (_, true) => {}
-                    (true, false) => hold.remove().await,
-                    (false, false) => hold.release().await,
-                }
-            }
-            Err(not_held) => outcome.not_held = Some(not_held),
-        }
-    }
-    outcome
+    let run = Run { world, plan, stop, tell: RefCell::new(&mut tell) };
+    run.whole(claim, &mut hear).await
 }
 
-impl<W: World, T: FnMut(&Event)> Run<'_, W, T> {
+impl Run<'_> {
+    /// Checks the plan, takes the lock, carries the plan out and lets go.
+    async fn whole(&self, claim: &LockRequest, hear: &mut dyn FnMut(&News)) -> Outcome {
+        let Self { world, plan, stop, .. } = *self;
+        let mut outcome = Outcome::default();
+        if !self.is_still_so(&mut outcome).await {
+            return outcome;
+        }
+        self.make_namespace(&mut outcome).await;
+        if outcome.ended.is_empty() && !stop.load(Ordering::Relaxed) {
+            match hold::take(world, &plan.namespace, &plan.stack, claim, stop, hear).await {
+                Ok(hold) => {
+                    let ends = self.held(&hold, &mut outcome).await;
+                    // A request whose answer never came may still be carried out: whoever comes next
+                    // waits until it cannot any more, as after a holder that died.
+                    match (ends, outcome.is_in_doubt()) {
+                        (_, true) => {}
+                        (true, false) => hold.remove().await,
+                        (false, false) => hold.release().await,
+                    }
+                }
+                Err(not_held) => outcome.not_held = Some(not_held),
+            }
+        }
+        outcome
+    }
+
     /// Whether the world is still what the plan was made for, but for the steps that are done. What may pass by itself is
     /// looked at again before the plan is called stale.
     async fn is_still_so(&self, outcome: &mut Outcome) -> bool {
@@ -177,7 +183,7 @@ impl<W: World, T: FnMut(&Event)> Run<'_, W, T> {
 
     /// Carries the plan out under the lock: what is meant is kept on record first, what is there
     /// last. Answers whether nothing is left of the stack.
-    async fn held(&self, hold: &LockGuard<'_, W>, outcome: &mut Outcome) -> bool {
+    async fn held(&self, hold: &LockGuard<'_>, outcome: &mut Outcome) -> bool {
         // Whoever held the lock before may have changed what the plan was made from.
         if !self.is_still_so(outcome).await {
             return false;
@@ -203,7 +209,7 @@ impl<W: World, T: FnMut(&Event)> Run<'_, W, T> {
         !lost && record::settle(self.world, self.plan, (hold, &identities), outcome).await
     }
 
-    async fn steps(&self, held: Held<'_, W>, outcome: &mut Outcome) {
+    async fn steps(&self, held: Held<'_>, outcome: &mut Outcome) {
         let mut schedule = Schedule::of(StepGraph::of(&self.plan.steps));
         for done in &outcome.done {
             schedule.start(done);
@@ -226,7 +232,7 @@ impl<W: World, T: FnMut(&Event)> Run<'_, W, T> {
         }
     }
 
-    async fn step(&self, id: &StepId, held: Option<Held<'_, W>>) -> (StepId, End) {
+    async fn step(&self, id: &StepId, held: Option<Held<'_>>) -> (StepId, End) {
         let course = step::Course { world: self.world, plan: self.plan, stop: self.stop, held };
         (id.clone(), step::run(&course, id, &self.tell).await)
     }

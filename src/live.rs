@@ -117,6 +117,7 @@ fn seed() -> u64 {
     u64::from(std::process::id()) << 32 | u64::from(nanoseconds.unsigned_abs())
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for Live {
     fn target(&self) -> String {
         // A kubeconfig that cannot be read is reported by whatever is done next.

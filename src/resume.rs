@@ -42,10 +42,10 @@ pub enum Turn<'a> {
 }
 
 /// An apply that may go on by itself.
-#[derive(Clone, Copy, Debug)]
-pub struct Apply<'a, W> {
+#[derive(Clone, Copy)]
+pub struct Apply<'a> {
     /// The world.
-    pub world: &'a W,
+    pub world: &'a dyn World,
     /// What the approved plan was asked for.
     pub request: &'a Request<'a>,
     /// Which part of it.
@@ -58,7 +58,7 @@ pub struct Apply<'a, W> {
     pub stop: &'a AtomicBool,
 }
 
-impl<W: World> Apply<'_, W> {
+impl Apply<'_> {
     /// Carries the approved plan out, and what is left of it as often as the world has moved. Answers the last plan, and how
     /// that ended.
     pub async fn run(

@@ -335,6 +335,7 @@ impl Drop for Sandbox {
     }
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for Sandbox {
     fn target(&self) -> String {
         "sandbox".to_owned()

@@ -78,8 +78,8 @@ pub struct Survey {
 
 /// Looks at a stack, and at whatever else `more` adds to the scope. Which names to look for is known
 /// only once something was seen: where parts were renamed, it takes a second look.
-pub async fn sight<W: World>(
-    world: &W,
+pub async fn sight(
+    world: &dyn World,
     stack: &Stack,
     more: impl Fn(&mut Scope),
 ) -> Result<Survey, Unseen> {
@@ -102,7 +102,7 @@ pub async fn sight<W: World>(
 }
 
 /// Looks at everything a stack is planned from.
-pub async fn look<W: World>(world: &W, stack: &Stack, purpose: Purpose) -> Result<Survey, Unseen> {
+pub async fn look(world: &dyn World, stack: &Stack, purpose: Purpose) -> Result<Survey, Unseen> {
     let mut survey = sight(world, stack, |_| ()).await?;
     let Survey { stack, desired, observed, .. } = &survey;
     let ends = |cluster: &str| purpose == Purpose::Destroy || !stack.clusters.contains_key(cluster);
@@ -171,14 +171,14 @@ pub fn holdings(survey: &Survey) -> Vec<(DatabaseScope, Topology)> {
 }
 
 /// Makes a plan. Writes nothing.
-pub async fn plan<W: World>(world: &W, request: &Request<'_>) -> Result<Plan, NoPlan> {
+pub async fn plan(world: &dyn World, request: &Request<'_>) -> Result<Plan, NoPlan> {
     part(world, request, &Selection::default()).await
 }
 
 /// Makes the plan by which one member, named by its pod, is replaced, and nothing else of the stack is done
 /// but what that comes after. Writes nothing.
-pub async fn replacement<W: World>(
-    world: &W,
+pub async fn replacement(
+    world: &dyn World,
     request: &Request<'_>,
     member: &str,
 ) -> Result<Plan, NoPlan> {
@@ -196,8 +196,8 @@ pub async fn replacement<W: World>(
 }
 
 /// Makes a plan, and keeps the part of it that is asked for. Writes nothing.
-pub async fn part<W: World>(
-    world: &W,
+pub async fn part(
+    world: &dyn World,
     request: &Request<'_>,
     selection: &Selection,
 ) -> Result<Plan, NoPlan> {
@@ -269,8 +269,8 @@ struct Sighting {
 
 /// Looks and asks; and again while the world moves in between, as it does while somebody else applies.
 /// What is answered the same a second time is no movement: it is there and the look does not show it.
-async fn sighting<W: World>(
-    world: &W,
+async fn sighting(
+    world: &dyn World,
     request: &Request<'_>,
     consents: &BTreeSet<String>,
 ) -> Result<Sighting, Unseen> {
@@ -292,8 +292,8 @@ async fn sighting<W: World>(
     }
 }
 
-async fn sighting_once<W: World>(
-    world: &W,
+async fn sighting_once(
+    world: &dyn World,
     request: &Request<'_>,
     consents: &BTreeSet<String>,
 ) -> Result<Sighting, Unseen> {
@@ -320,7 +320,7 @@ async fn sighting_once<W: World>(
 }
 
 /// Asks once; and once more with the contested fields taken, where they may be.
-async fn preview<W: World>(world: &W, draft: &Draft, consented: bool) -> Result<Previewed, Unseen> {
+async fn preview(world: &dyn World, draft: &Draft, consented: bool) -> Result<Previewed, Unseen> {
     let mut tried = world.preview(draft).await?;
     let mut conflicts = Vec::new();
     if let Preview::Conflict(contested) = &tried.preview {

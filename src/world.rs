@@ -15,7 +15,9 @@ use crate::observed::{DatabaseScope, Observed, Scope, Version};
 use crate::plan::step::Action;
 
 /// A Kubernetes with databases on it: the live one, or the sandbox.
-#[allow(async_fn_in_trait, reason = "one thread drives a world; its futures need not be Send")]
+///
+/// Callers take `&dyn World`, so that planning and applying are compiled once, and not once a world. One thread drives a world.
+#[async_trait::async_trait(?Send)]
 pub trait World {
     /// Which one it is: `sandbox`, or the API server's address.
     fn target(&self) -> String;
@@ -166,75 +168,64 @@ macro_rules! pass_on {
             $($variant($world) => $call,)+
         }
     };
+    // What `async_trait` makes of an `async fn`: an attribute does not see what a macro writes.
+    (# $to:tt $name:ident<$($life:lifetime),+>($($argument:ident: $type:ty),+) -> $answer:ty) => {
+        fn $name<'world, $($life,)+ 'call>(
+            &'world self,
+            $($argument: $type,)+
+        ) -> ::std::pin::Pin<Box<dyn Future<Output = $answer> + 'call>>
+        where
+            'world: 'call,
+            $($life: 'call,)+
+            Self: 'call,
+        {
+            $crate::pass_on!(! $to self; world => world.$name($($argument),+))
+        }
+    };
     (@ target $to:tt) => {
         fn target(&self) -> String {
             $crate::pass_on!(! $to self; world => world.target())
         }
     };
     (@ look $to:tt) => {
-        async fn look(
-            &self,
-            scope: &$crate::observed::Scope,
-        ) -> Result<$crate::observed::Observed, $crate::world::Unseen> {
-            $crate::pass_on!(! $to self; world => world.look(scope).await)
-        }
+        $crate::pass_on!(# $to look<'a>(
+            scope: &'a $crate::observed::Scope
+        ) -> Result<$crate::observed::Observed, $crate::world::Unseen>);
     };
     (@ preview $to:tt) => {
-        async fn preview(
-            &self,
-            draft: &$crate::world::Draft,
-        ) -> Result<$crate::world::Tried, $crate::world::Unseen> {
-            $crate::pass_on!(! $to self; world => world.preview(draft).await)
-        }
+        $crate::pass_on!(# $to preview<'a>(
+            draft: &'a $crate::world::Draft
+        ) -> Result<$crate::world::Tried, $crate::world::Unseen>);
     };
     (@ perform $to:tt) => {
-        async fn perform(
-            &self,
-            action: &$crate::plan::step::Action,
-        ) -> Result<(), $crate::world::Refused> {
-            $crate::pass_on!(! $to self; world => world.perform(action).await)
-        }
+        $crate::pass_on!(# $to perform<'a>(
+            action: &'a $crate::plan::step::Action
+        ) -> Result<(), $crate::world::Refused>);
     };
     (@ why_it_stays $to:tt) => {
-        async fn why_it_stays(
-            &self,
-            database: &$crate::observed::DatabaseScope,
-            id: i64,
-        ) -> Option<String> {
-            $crate::pass_on!(! $to self; world => world.why_it_stays(database, id).await)
-        }
+        $crate::pass_on!(# $to why_it_stays<'a>(
+            database: &'a $crate::observed::DatabaseScope, id: i64
+        ) -> Option<String>);
     };
     (@ save_inventory $to:tt) => {
-        async fn save_inventory(
-            &self,
-            inventory: &$crate::inventory::Inventory,
-        ) -> Result<(), $crate::world::Refused> {
-            $crate::pass_on!(! $to self; world => world.save_inventory(inventory).await)
-        }
+        $crate::pass_on!(# $to save_inventory<'a>(
+            inventory: &'a $crate::inventory::Inventory
+        ) -> Result<(), $crate::world::Refused>);
     };
     (@ drop_record $to:tt) => {
-        async fn drop_record(
-            &self,
-            namespace: &str,
-            stack: &str,
-        ) -> Result<(), $crate::world::Refused> {
-            $crate::pass_on!(! $to self; world => world.drop_record(namespace, stack).await)
-        }
+        $crate::pass_on!(# $to drop_record<'a, 'b>(
+            namespace: &'a str, stack: &'b str
+        ) -> Result<(), $crate::world::Refused>);
     };
     (@ compare_and_swap $to:tt) => {
-        async fn compare_and_swap(
-            &self,
-            object: &$crate::object::ObjectKey,
-            manifest: &::serde_json::Value,
-            version: Option<&$crate::observed::Version>,
-        ) -> Result<$crate::observed::Version, $crate::world::Refused> {
-            $crate::pass_on!(! $to self; world => world.compare_and_swap(object, manifest, version).await)
-        }
+        $crate::pass_on!(# $to compare_and_swap<'a, 'b, 'c>(
+            object: &'a $crate::object::ObjectKey, manifest: &'b ::serde_json::Value, version: Option<&'c $crate::observed::Version>
+        ) -> Result<$crate::observed::Version, $crate::world::Refused>);
     };
     (@ lacks $to:tt) => {
-        async fn lacks(&self, rights: &$crate::world::Rights) -> Vec<$crate::world::Right> {
-            $crate::pass_on!(! $to self; world => world.lacks(rights).await)
-        }
+        $crate::pass_on!(# $to lacks<'a>(
+            rights: &'a $crate::world::Rights
+        ) -> Vec<$crate::world::Right>);
     };
     (@ time_of_day $to:tt) => {
         fn time_of_day(&self) -> String {
@@ -242,9 +233,9 @@ macro_rules! pass_on {
         }
     };
     (@ wait_for_change $to:tt) => {
-        async fn wait_for_change(&self, scope: &$crate::observed::Scope, at_most: ::std::time::Duration) {
-            $crate::pass_on!(! $to self; world => world.wait_for_change(scope, at_most).await)
-        }
+        $crate::pass_on!(# $to wait_for_change<'a>(
+            scope: &'a $crate::observed::Scope, at_most: ::std::time::Duration
+        ) -> ());
     };
     (@ hindrance $to:tt) => {
         fn hindrance(&self) -> Option<String> {

@@ -26,7 +26,7 @@ pub struct Change {
 /// Checks that each database is who it was, with the members it had. One that gives no answer now
 /// is no proof of change; what must not be done without its word was refused while planning. Nor is it one that members
 /// are gone, or came back as new ones, that the plan is to see leave: each step names the one it means.
-pub async fn databases<W: World>(world: &W, plan: &Plan) -> Result<(), Change> {
+pub async fn databases(world: &dyn World, plan: &Plan) -> Result<(), Change> {
     let known = &plan.basis.databases;
     let asked = plan.databases.iter().filter(|scope| known.contains_key(&scope.cluster));
     let scope = Scope { databases: asked.cloned().collect(), ..Scope::default() };
@@ -52,7 +52,7 @@ pub async fn databases<W: World>(world: &W, plan: &Plan) -> Result<(), Change> {
 /// What has become otherwise among the objects the plan was made from. Asked only before the first
 /// step: the plan's own steps change them. A plan that writes nothing is not held against anything;
 /// one that writes only the record is: the record says which object is whose.
-pub async fn objects<W: World>(world: &W, plan: &Plan) -> Result<Option<String>, (StepId, End)> {
+pub async fn objects(world: &dyn World, plan: &Plan) -> Result<Option<String>, (StepId, End)> {
     let first = match plan.steps.keys().next() {
         Some(first) => first.clone(),
         None if plan.has_work() => StepId("save the state".to_owned()),
@@ -69,8 +69,8 @@ pub async fn objects<W: World>(world: &W, plan: &Plan) -> Result<Option<String>,
 }
 
 /// Checks what every step expects but for those that are done, before anything is written.
-pub async fn all<W: World>(
-    world: &W,
+pub async fn all(
+    world: &dyn World,
     plan: &Plan,
     done: &BTreeSet<StepId>,
 ) -> Result<(), (StepId, End)> {

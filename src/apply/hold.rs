@@ -67,8 +67,8 @@ pub enum News {
 }
 
 /// A lock that is held.
-pub struct LockGuard<'a, W: World> {
-    world: &'a W,
+pub struct LockGuard<'a> {
+    world: &'a dyn World,
     namespace: &'a str,
     stack: &'a str,
     state: Mutex<State>,
@@ -89,14 +89,14 @@ struct State {
 
 /// Takes the lock, waiting as long as the claim is patient. `hear` is told once who has it, and from
 /// whom it was taken over.
-pub async fn take<'a, W: World>(
-    world: &'a W,
+pub async fn take<'a>(
+    world: &'a dyn World,
     namespace: &'a str,
     stack: &'a str,
     claim: &LockRequest,
     stop: &AtomicBool,
     mut hear: impl FnMut(&News),
-) -> Result<LockGuard<'a, W>, NotHeld> {
+) -> Result<LockGuard<'a>, NotHeld> {
     let key = Lock::key(namespace, stack);
     let scope = Scope { gets: vec![key.clone()], ..Scope::default() };
     let failed = |why: String| NotHeld::Failed(why);
@@ -152,7 +152,7 @@ fn landed(lease: &LiveObject, unsure: &[Lock]) -> Option<(Lock, Version)> {
     unsure.contains(&lock).then(|| (lock, lease.version()))
 }
 
-impl<W: World> LockGuard<'_, W> {
+impl LockGuard<'_> {
     /// Waits until no other effect is under way; it is the caller's turn as long as it keeps the answer.
     /// A process that is paused, and has lost the lock when it wakes up, so writes at most the one
     /// effect whose compare-and-swap came before.

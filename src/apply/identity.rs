@@ -15,7 +15,7 @@ use crate::world::{Refused, World};
 
 /// The record a run goes on with: as the plan means it, with the ids that were put on record since.
 /// An error says what is amiss.
-pub async fn on_record<W: World>(world: &W, plan: &Plan) -> Result<Inventory, End> {
+pub async fn on_record(world: &dyn World, plan: &Plan) -> Result<Inventory, End> {
     let place = (plan.namespace.clone(), plan.stack.clone());
     let seen = world.look(&Scope { inventory: Some(place), ..Scope::default() }).await?;
     let mut record = plan.inventory.clone();
@@ -37,18 +37,23 @@ pub async fn on_record<W: World>(world: &W, plan: &Plan) -> Result<Inventory, En
 }
 
 /// The identities of a run's databases, and the record they stand in.
-pub struct Identities<'a, W: World> {
-    world: &'a W,
+pub struct Identities<'a> {
+    world: &'a dyn World,
     plan: &'a Plan,
-    hold: &'a LockGuard<'a, W>,
+    hold: &'a LockGuard<'a>,
     record: Mutex<Inventory>,
     /// Whether it is not known if the record was kept.
     in_doubt: AtomicBool,
 }
 
-impl<'a, W: World> Identities<'a, W> {
+impl<'a> Identities<'a> {
     /// Those of a run whose record was kept as this.
-    pub fn of(world: &'a W, plan: &'a Plan, hold: &'a LockGuard<'a, W>, record: Inventory) -> Self {
+    pub fn of(
+        world: &'a dyn World,
+        plan: &'a Plan,
+        hold: &'a LockGuard<'a>,
+        record: Inventory,
+    ) -> Self {
         Self { world, plan, hold, record: Mutex::new(record), in_doubt: AtomicBool::new(false) }
     }
 

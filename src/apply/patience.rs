@@ -9,7 +9,6 @@ use super::step::{Acted, Course, End, LOOK_AGAIN, act as take_turn};
 use crate::observed::Scope;
 use crate::plan::step::{Step, StepId};
 use crate::wording::seconds;
-use crate::world::World;
 
 /// How long what is expected may be otherwise before a plan is called stale: a member that failed its probes for a moment
 /// is ready again after one that succeeds, and these come every few seconds.
@@ -23,8 +22,8 @@ const BUSY: Duration = Duration::from_secs(600);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Has a step take its turn until it has acted, or until what keeps it from that has lasted too long.
-pub(super) async fn act<W: World>(
-    course: &Course<'_, W>,
+pub(super) async fn act(
+    course: &Course<'_>,
     id: &StepId,
     step: &Step,
     say: &impl Fn(What),
@@ -59,7 +58,7 @@ pub(super) async fn act<W: World>(
 }
 
 /// Lets time pass while the lock shows signs of life, unless the user stops the run.
-async fn breathe<W: World>(course: &Course<'_, W>, time: Duration) -> Result<(), End> {
+async fn breathe(course: &Course<'_>, time: Duration) -> Result<(), End> {
     let end = course.world.elapsed() + time;
     loop {
         if course.stop.load(Ordering::Relaxed) {

@@ -17,11 +17,7 @@ use super::step::{End, Held};
 
 /// Keeps the record, if the lock is still held: a process that was paused must not write over the
 /// record of whoever came after it.
-pub async fn keep<W: World>(
-    world: &W,
-    hold: &LockGuard<'_, W>,
-    record: &Inventory,
-) -> Result<(), End> {
+pub async fn keep(world: &dyn World, hold: &LockGuard<'_>, record: &Inventory) -> Result<(), End> {
     hold.confirm().await?;
     Ok(world.save_inventory(record).await?)
 }
@@ -30,10 +26,10 @@ pub async fn keep<W: World>(
 /// record goes with the last object it names; what `retain` keeps is kept on record.
 ///
 /// Answers whether nothing is left of the stack.
-pub async fn settle<W: World>(
-    world: &W,
+pub async fn settle(
+    world: &dyn World,
     plan: &Plan,
-    (hold, identities): Held<'_, W>,
+    (hold, identities): Held<'_>,
     outcome: &mut Outcome,
 ) -> bool {
     let complete = outcome.done.len() == plan.steps.len();
@@ -60,7 +56,7 @@ fn ends(purpose: Purpose) -> bool {
     matches!(purpose, Purpose::Destroy | Purpose::Forget)
 }
 
-async fn drop_it<W: World>(world: &W, hold: &LockGuard<'_, W>, plan: &Plan) -> Result<(), End> {
+async fn drop_it(world: &dyn World, hold: &LockGuard<'_>, plan: &Plan) -> Result<(), End> {
     hold.confirm().await?;
     Ok(world.drop_record(&plan.namespace, &plan.stack).await?)
 }
@@ -75,10 +71,10 @@ fn in_doubt(plan: &Plan, outcome: &Outcome) -> BTreeSet<ObjectKey> {
 /// claims that somebody deleted: the next plan sees whether their volumes have what was stored by them. What
 /// somebody else has put under a name of ours does not come on it. Another database than the one on record is
 /// told, and does not come onto it either.
-async fn what_is_there<W: World>(
-    world: &W,
+async fn what_is_there(
+    world: &dyn World,
     plan: &Plan,
-    identities: &Identities<'_, W>,
+    identities: &Identities<'_>,
     outcome: &mut Outcome,
 ) -> Result<Inventory, End> {
     let claims = List {

@@ -11,7 +11,6 @@ use crate::object::{Kind, ObjectKey};
 use crate::plan::Plan;
 use crate::plan::step::{Action, Step, Until};
 use crate::wording::{self, harmless};
-use crate::world::World;
 
 /// How long nothing may change. Pauses of 28 s were seen of a KaiwuDB in good health.
 const STALLED: Duration = Duration::from_secs(600);
@@ -38,7 +37,7 @@ impl Stall {
 
 /// Has a member stay that has not handed over anything for too long, and says so; nothing where its engine has no word for
 /// that.
-pub(super) async fn keep<W: World>(course: &Course<'_, W>, step: &Step, held: u64) -> Option<End> {
+pub(super) async fn keep(course: &Course<'_>, step: &Step, held: u64) -> Option<End> {
     let order = order_to_stay(step, course.plan)?;
     let Action::Execute { member, database, statement } = &order else { return None };
     let Until::Left { id, .. } = &step.until else { return None };

@@ -87,26 +87,22 @@ impl From<Unseen> for End {
 }
 
 /// What a step runs in.
-pub struct Course<'a, W: World> {
+pub struct Course<'a> {
     /// The world.
-    pub world: &'a W,
+    pub world: &'a dyn World,
     /// The plan the step is of.
     pub plan: &'a Plan,
     /// Set once the user stops the run.
     pub stop: &'a AtomicBool,
     /// What a run holds; nothing only while there is nothing yet to lock.
-    pub held: Option<Held<'a, W>>,
+    pub held: Option<Held<'a>>,
 }
 
 /// What a run holds: the stack's lock, and who its databases are.
-pub type Held<'a, W> = (&'a LockGuard<'a, W>, &'a Identities<'a, W>);
+pub type Held<'a> = (&'a LockGuard<'a>, &'a Identities<'a>);
 
 /// Runs one step to its end.
-pub async fn run<W: World>(
-    course: &Course<'_, W>,
-    id: &StepId,
-    tell: &RefCell<impl FnMut(&Event)>,
-) -> End {
+pub async fn run(course: &Course<'_>, id: &StepId, tell: &RefCell<&mut dyn FnMut(&Event)>) -> End {
     let world = course.world;
     let say = |what: What| {
         let event = Event { at: world.elapsed(), step: id.clone(), what };
@@ -129,11 +125,7 @@ pub async fn run<W: World>(
 }
 
 /// Acts and waits, once more for each pod that came back as what it was, and a few times where what was begun is given up.
-async fn carry_out<W: World>(
-    course: &Course<'_, W>,
-    id: &StepId,
-    say: &impl Fn(What),
-) -> Result<(), End> {
+async fn carry_out(course: &Course<'_>, id: &StepId, say: &impl Fn(What)) -> Result<(), End> {
     let mut step = Cow::Borrowed(&course.plan.steps[id]);
     let (begun, mut given_up) = (course.world.time_of_day(), 0);
     for _ in 0..TURNS_MAX {
@@ -172,11 +164,7 @@ pub(super) enum Acted {
 }
 
 /// A step's turn: looks at what it expects, and acts if all of that is so.
-pub(super) async fn act<W: World>(
-    course: &Course<'_, W>,
-    id: &StepId,
-    step: &Step,
-) -> Result<Acted, End> {
+pub(super) async fn act(course: &Course<'_>, id: &StepId, step: &Step) -> Result<Acted, End> {
     let fence = course.held.filter(|_| step.action.object().is_some());
     // Taken before the look: what it shows must still be so when the effect follows.
     let turn = match fence {

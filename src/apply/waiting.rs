@@ -13,7 +13,6 @@ use super::wait::{self, Progress};
 use crate::observed::Scope;
 use crate::plan::step::{Action, Step};
 use crate::wording::seconds;
-use crate::world::World;
 
 /// How often a wait without news is told again, so that silence never means "hung".
 const HEARTBEAT: Duration = Duration::from_secs(10);
@@ -32,8 +31,8 @@ pub(super) enum Waited {
 }
 
 /// Waits until a step is done, which began at this time of day.
-pub(super) async fn until<W: World>(
-    course: &Course<'_, W>,
+pub(super) async fn until(
+    course: &Course<'_>,
     (step, begun): (&Step, &str),
     acted: Acted,
     say: &impl Fn(What),
@@ -83,8 +82,8 @@ pub(super) async fn until<W: World>(
 }
 
 /// A wait under way, and what it remembers of its earlier looks.
-struct Wait<'a, W: World> {
-    course: &'a Course<'a, W>,
+struct Wait<'a> {
+    course: &'a Course<'a>,
     step: &'a Step,
     /// The time of day at which the step began.
     begun: &'a str,
@@ -95,8 +94,8 @@ struct Wait<'a, W: World> {
     failed_looks: u32,
 }
 
-impl<'a, W: World> Wait<'a, W> {
-    fn new(course: &'a Course<'a, W>, (step, begun): (&'a Step, &'a str), acted: &Acted) -> Self {
+impl<'a> Wait<'a> {
+    fn new(course: &'a Course<'a>, (step, begun): (&'a Step, &'a str), acted: &Acted) -> Self {
         // Somebody else has told it: what is not seen to be leaving by now has left, or has given up.
         let memory = match *acted == Acted::Needless || step.action == Action::Await {
             true => Memory::of_one_that_leaves(),

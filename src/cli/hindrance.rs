@@ -9,8 +9,8 @@ use crate::world::World;
 /// Waits for what a world was asked for, and says each thing that hinders it as it comes up. What is
 /// being waited for wakes this task when it begins to wait, so that nothing need be looked at by
 /// the clock.
-pub(super) async fn tell_hindrances<W: World, T>(
-    world: &W,
+pub(super) async fn tell_hindrances<T>(
+    world: &dyn World,
     asked: impl Future<Output = T>,
     mut say: impl FnMut(&str),
 ) -> T {
@@ -40,6 +40,7 @@ mod tests {
     /// A world that is hindered whenever it is said to be.
     struct Slow(Sandbox, Cell<Option<&'static str>>);
 
+    #[async_trait::async_trait(?Send)]
     impl World for Slow {
         crate::pass_on!(me => me.0;
             target, look, preview, perform, save_inventory, drop_record, compare_and_swap, time_of_day, wait_for_change, elapsed);

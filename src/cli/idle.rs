@@ -11,7 +11,7 @@ pub(super) fn verdict(plan: &Plan) -> Exit {
 }
 
 /// Checks that the same members run as when the plan was saved, of a stack in which nothing was to be done.
-pub(super) async fn still_runs<W: World>(world: &W, plan: &Plan) -> Result<(), Failure> {
+pub(super) async fn still_runs(world: &dyn World, plan: &Plan) -> Result<(), Failure> {
     if plan.purpose != Purpose::Apply || plan.selection.is_some() {
         return Ok(());
     }

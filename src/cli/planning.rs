@@ -11,8 +11,8 @@ use crate::survey::{self, NoPlan, Request};
 use crate::world::World;
 
 /// Makes a plan of a stack file.
-pub(super) async fn plan<W: World>(
-    world: &W,
+pub(super) async fn plan(
+    world: &dyn World,
     source: &Source,
     purpose: Purpose,
     consents: &[String],
@@ -25,8 +25,8 @@ pub(super) async fn plan<W: World>(
 }
 
 /// Makes the plan by which one member is replaced.
-pub(super) async fn replacement<W: World>(
-    world: &W,
+pub(super) async fn replacement(
+    world: &dyn World,
     source: &Source,
     member: &str,
     consents: &[String],

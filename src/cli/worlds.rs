@@ -76,6 +76,7 @@ fn of_home(path: &str) -> PathBuf {
     home.unwrap_or_else(|| PathBuf::from(path))
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for AnyWorld {
     crate::pass_on!([Self::Sandbox, Self::Live];
         target, look, preview, perform, why_it_stays, save_inventory, drop_record, compare_and_swap, lacks, time_of_day, wait_for_change,

@@ -392,6 +392,7 @@ fn unknown() -> Refused {
     Refused::Unknown("no answer came".to_owned())
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for Faulty<'_> {
     crate::pass_on!(me => me.scene.sandbox; target, preview, time_of_day, elapsed);
 

@@ -104,7 +104,7 @@ pub struct Unlike(pub String);
 
 /// Looks at what a copy goes on from: beside what a plan is made of, where members may go to, what any claim may be
 /// bound to, and who holds which region where members come or go.
-pub async fn sight<W: World>(world: &W, stack: &Stack) -> Result<Observed, Unseen> {
+pub async fn sight(world: &dyn World, stack: &Stack) -> Result<Observed, Unseen> {
     let see_more = |scope: &mut Scope| {
         for kind in [Kind::Node, Kind::PersistentVolume, Kind::StorageClass] {
             scope.lists.retain(|list| list.kind != kind);

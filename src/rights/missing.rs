@@ -11,7 +11,7 @@ use crate::plan::{Blocked, Operation, Plan, Purpose};
 use crate::world::{Right, World};
 
 /// Has a plan say in a note what its user may not carry out. One without steps asks nothing.
-pub async fn note<W: World>(world: &W, plan: &mut Plan) {
+pub async fn note(world: &dyn World, plan: &mut Plan) {
     if plan.steps.is_empty() {
         return;
     }
@@ -26,7 +26,7 @@ pub async fn note<W: World>(world: &W, plan: &mut Plan) {
 }
 
 /// The plan as it is, or refused for want of rights.
-pub async fn refuse<'a, W: World>(world: &W, plan: &'a Plan) -> Cow<'a, Plan> {
+pub async fn refuse<'a>(world: &dyn World, plan: &'a Plan) -> Cow<'a, Plan> {
     if !plan.has_work() || !plan.blocked.is_empty() {
         return Cow::Borrowed(plan);
     }

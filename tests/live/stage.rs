@@ -109,7 +109,7 @@ pub(crate) fn program(folder: &Path, arguments: &[&str]) -> Command {
 }
 
 /// Takes a lock and forgets that it did.
-pub(crate) async fn lock<W: World>(world: &W, holder: &str, namespace: &str, stack: &str) {
+pub(crate) async fn lock(world: &dyn World, holder: &str, namespace: &str, stack: &str) {
     let claim = LockRequest {
         holder: holder.to_owned(),
         purpose: "apply".to_owned(),

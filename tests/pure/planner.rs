@@ -89,16 +89,16 @@ fn stack(text: &str) -> Stack {
 }
 
 /// A plan of a stack as the verbs make it.
-fn plan_for<W: World>(world: &W, stack: &Stack, purpose: Purpose, consents: &[String]) -> Plan {
+fn plan_for(world: &dyn World, stack: &Stack, purpose: Purpose, consents: &[String]) -> Plan {
     let request = Request { stack, digest: "of-a-test", purpose, consents };
     block_on(survey::plan(world, &request)).unwrap()
 }
 
-fn plan<W: World>(world: &W, stack: &Stack) -> Plan {
+fn plan(world: &dyn World, stack: &Stack) -> Plan {
     plan_for(world, stack, Purpose::Apply, &[])
 }
 
-fn destruction<W: World>(world: &W, stack: &Stack) -> Plan {
+fn destruction(world: &dyn World, stack: &Stack) -> Plan {
     plan_for(world, stack, Purpose::Destroy, &[])
 }
 
@@ -109,12 +109,12 @@ fn claim(holder: &str) -> LockRequest {
 }
 
 /// Carries a plan out to its end.
-fn run<W: World>(world: &W, plan: &Plan) -> Outcome {
+fn run(world: &dyn World, plan: &Plan) -> Outcome {
     run_until(world, plan, |_| false)
 }
 
 /// Carries a plan out until an event after which the user stops it.
-fn run_until<W: World>(world: &W, plan: &Plan, mut last: impl FnMut(&Event) -> bool) -> Outcome {
+fn run_until(world: &dyn World, plan: &Plan, mut last: impl FnMut(&Event) -> bool) -> Outcome {
     assert!(plan.blocked.is_empty(), "blocked: {:#?}", plan.blocked);
     let stop = AtomicBool::new(false);
     let tell = |event: &Event| {
@@ -126,7 +126,7 @@ fn run_until<W: World>(world: &W, plan: &Plan, mut last: impl FnMut(&Event) -> b
 }
 
 /// Plans and carries out, completely.
-fn apply_all<W: World>(world: &W, stack: &Stack) -> Plan {
+fn apply_all(world: &dyn World, stack: &Stack) -> Plan {
     let plan = plan(world, stack);
     let outcome = run(world, &plan);
     assert!(outcome.is_complete(&plan), "{outcome:#?}");
@@ -141,7 +141,7 @@ pub(crate) fn comes_up(text: &str) {
     assert!(plan(&world, &stack).is_empty(), "{text}");
 }
 
-fn destroy_all<W: World>(world: &W, stack: &Stack) -> Plan {
+fn destroy_all(world: &dyn World, stack: &Stack) -> Plan {
     let plan = destruction(world, stack);
     let outcome = run(world, &plan);
     assert!(outcome.is_complete(&plan), "{outcome:#?}");
@@ -218,7 +218,7 @@ fn assert_safe(world: &Watched) {
 }
 
 /// Planning finds nothing to do, and nothing to say.
-fn assert_settled<W: World>(world: &W, stack: &Stack) {
+fn assert_settled(world: &dyn World, stack: &Stack) {
     let again = plan(world, stack);
     let shown = render::plan::plan(&again, render::plan::Style::default());
     assert!(again.is_empty() && again.changes.is_empty() && again.notes.is_empty(), "{shown}");

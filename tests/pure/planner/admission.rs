@@ -36,6 +36,7 @@ impl<'a> Judging<'a> {
     }
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for Judging<'_> {
     tsinfra::pass_on!(me => me.world;
         target, look, perform, save_inventory, drop_record, compare_and_swap, time_of_day, wait_for_change, elapsed);

@@ -47,8 +47,8 @@ fn applied() -> (Sandbox, Stack) {
 }
 
 /// The plan of what was seen once it is changed: also to what no look would show.
-fn plan_of<W: World>(
-    world: &W,
+fn plan_of(
+    world: &dyn World,
     stack: &Stack,
     purpose: Purpose,
     change: impl FnOnce(&mut Observed),
@@ -57,8 +57,8 @@ fn plan_of<W: World>(
 }
 
 /// The same, with consents.
-fn plan_with<W: World>(
-    world: &W,
+fn plan_with(
+    world: &dyn World,
     stack: &Stack,
     purpose: Purpose,
     consents: &[&str],

@@ -45,6 +45,7 @@ struct Barred {
     asked: RefCell<Vec<Rights>>,
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for Barred {
     tsinfra::pass_on!(me => me.world;
         target, look, preview, perform, save_inventory, drop_record, compare_and_swap, time_of_day, wait_for_change, elapsed);

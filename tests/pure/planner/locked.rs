@@ -213,6 +213,7 @@ struct Lossy<'a> {
     lost: RefCell<Vec<Option<bool>>>,
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for Lossy<'_> {
     tsinfra::pass_on!(me => me.world;
         target, look, preview, save_inventory, drop_record, time_of_day, wait_for_change, elapsed);

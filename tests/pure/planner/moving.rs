@@ -20,6 +20,7 @@ struct Moving<'a> {
     hidden: Option<ObjectKey>,
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for Moving<'_> {
     tsinfra::pass_on!(me => me.world;
         target, preview, perform, save_inventory, drop_record, compare_and_swap, time_of_day, wait_for_change, elapsed);

@@ -16,8 +16,8 @@ use tsinfra::survey::NoPlan;
 use super::sketch::{Sketch, sketches};
 use super::*;
 
-fn try_owning<W: World>(
-    world: &W,
+fn try_owning(
+    world: &dyn World,
     stack: &Stack,
     purpose: Purpose,
     addresses: &[&str],
@@ -28,7 +28,7 @@ fn try_owning<W: World>(
     block_on(survey::part(world, &request, &selection))
 }
 
-fn owning<W: World>(world: &W, stack: &Stack, purpose: Purpose, addresses: &[&str]) -> Plan {
+fn owning(world: &dyn World, stack: &Stack, purpose: Purpose, addresses: &[&str]) -> Plan {
     try_owning(world, stack, purpose, addresses).unwrap()
 }
 

@@ -18,6 +18,7 @@ struct Slow<'a> {
     deleted: Cell<usize>,
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for Slow<'_> {
     tsinfra::pass_on!(me => me.world;
         target, preview, save_inventory, drop_record, compare_and_swap, time_of_day, wait_for_change, elapsed);

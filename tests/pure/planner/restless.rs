@@ -16,6 +16,7 @@ fn forget(cluster: &mut Cluster) {
     *cluster = serde_json::from_slice(&saved).unwrap();
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for Restless {
     tsinfra::pass_on!(me => me.0;
         target, look, preview, perform, save_inventory, drop_record, compare_and_swap, time_of_day, elapsed);

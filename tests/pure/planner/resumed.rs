@@ -26,7 +26,7 @@ const TWO: &str = include_str!("cases/scale-in/stack.toml");
 const DRAIN: &str = "drain/Pod/tsdb/history-data-2";
 
 /// Carries a plan out until an event at which the process is killed: nothing is kept on record, and the lock stays held.
-fn kill_at<W: World>(world: &W, plan: &Plan, mut last: impl FnMut(&Event) -> bool) {
+fn kill_at(world: &dyn World, plan: &Plan, mut last: impl FnMut(&Event) -> bool) {
     let (stop, dead, anna) = (AtomicBool::new(false), Cell::new(false), claim("anna"));
     let tell = |event: &Event| dead.set(dead.get() || last(event));
     let dies = poll_fn(|_| if dead.get() { Poll::Ready(()) } else { Poll::Pending });
@@ -53,7 +53,7 @@ impl Told {
 }
 
 /// Carries an approved plan out as `apply` does.
-fn go_on<W: World>(world: &W, stack: &Stack, approved: &Plan, hear: impl FnMut()) -> Told {
+fn go_on(world: &dyn World, stack: &Stack, approved: &Plan, hear: impl FnMut()) -> Told {
     let request = Request { stack, digest: "of-a-test", purpose: Purpose::Apply, consents: &[] };
     let (stop, ben, selection) = (AtomicBool::new(false), claim("ben"), Selection::default());
     let (lines, hear) = (RefCell::new(Vec::new()), RefCell::new(hear));
@@ -144,6 +144,7 @@ fn an_apply_does_not_go_on_with_what_nobody_approved() {
 /// A world whose database refuses a removal so many times, because a region is being moved.
 struct Moving<'a>(&'a Sandbox, Cell<u32>);
 
+#[async_trait::async_trait(?Send)]
 impl World for Moving<'_> {
     tsinfra::pass_on!(me => me.0;
         target, look, preview, save_inventory, drop_record, compare_and_swap, time_of_day, wait_for_change, elapsed);

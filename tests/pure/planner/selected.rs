@@ -27,8 +27,8 @@ fn consents() -> Vec<String> {
     ["cluster.alpha", "cluster.beta"].map(str::to_owned).into()
 }
 
-fn try_part<W: World>(
-    world: &W,
+fn try_part(
+    world: &dyn World,
     stack: &Stack,
     purpose: Purpose,
     selection: &Selection,
@@ -38,8 +38,8 @@ fn try_part<W: World>(
     block_on(survey::part(world, &request, selection))
 }
 
-pub(super) fn part<W: World>(
-    world: &W,
+pub(super) fn part(
+    world: &dyn World,
     stack: &Stack,
     purpose: Purpose,
     selection: &Selection,

@@ -13,6 +13,7 @@ const STACK: &str = include_str!("cases/first-apply/stack.toml");
 /// A world that also shows a warning.
 struct Warned<'a>(&'a Sandbox, EventNote);
 
+#[async_trait::async_trait(?Send)]
 impl World for Warned<'_> {
     tsinfra::pass_on!(me => me.0;
         target, preview, perform, save_inventory, drop_record, compare_and_swap, time_of_day, wait_for_change, elapsed);
@@ -27,7 +28,7 @@ impl World for Warned<'_> {
 }
 
 /// All that is told of waits while a plan is carried out.
-fn told<W: World>(world: &W, stack: &Stack) -> Vec<String> {
+fn told(world: &dyn World, stack: &Stack) -> Vec<String> {
     let plan = plan(world, stack);
     let lines = RefCell::new(Vec::new());
     let outcome = run_until(world, &plan, |event| {

@@ -115,6 +115,7 @@ impl Watched {
     }
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for Watched {
     tsinfra::pass_on!(me => me.sandbox;
         target, preview, save_inventory, drop_record, compare_and_swap, time_of_day, elapsed);

@@ -245,6 +245,7 @@ impl<'a> Twisted<'a> {
     }
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for Twisted<'_> {
     tsinfra::pass_on!(me => me.world; target, preview, drop_record, time_of_day, wait_for_change, elapsed);
 

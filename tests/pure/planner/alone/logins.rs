@@ -9,6 +9,7 @@ use super::*;
 /// A world in which every Secret that is judged holds a password that cannot be taken.
 struct Odd(Sandbox);
 
+#[async_trait::async_trait(?Send)]
 impl World for Odd {
     tsinfra::pass_on!(me => me.0;
         target, preview, perform, save_inventory, drop_record, compare_and_swap, time_of_day, wait_for_change, elapsed);

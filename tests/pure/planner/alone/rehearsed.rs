@@ -28,6 +28,7 @@ struct Counted {
     holdings: Cell<usize>,
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for Counted {
     tsinfra::pass_on!(me => me.world;
         target, preview, perform, save_inventory, drop_record, compare_and_swap, time_of_day, wait_for_change, elapsed);

@@ -58,6 +58,7 @@ impl<'a> Odd<'a> {
     }
 }
 
+#[async_trait::async_trait(?Send)]
 impl World for Odd<'_> {
     tsinfra::pass_on!(me => me.world; target, preview, drop_record, time_of_day, wait_for_change, elapsed);
 
