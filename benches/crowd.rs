@@ -12,7 +12,7 @@ use tsinfra::apply;
 use tsinfra::apply::hold::LockRequest;
 use tsinfra::plan::{Plan, Purpose};
 use tsinfra::rehearsal::forecast::{self, Play};
-use tsinfra::sandbox::{Furniture, Sandbox};
+use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Stack;
 use tsinfra::survey::{self, Request};
 
@@ -54,7 +54,7 @@ fn main() {
 fn grown(members: u32) -> [Duration; PHASES.len()] {
     let (small, large) = (crowd(members), crowd(members + members / 10));
     let world = Sandbox::in_memory();
-    world.furnish(&Furniture::of(&large));
+    world.furnish(&Prerequisites::of(&large));
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let (_, apply) = timed(|| {
         let plan = runtime.block_on(planned(&world, &small));
@@ -69,7 +69,7 @@ fn grown(members: u32) -> [Duration; PHASES.len()] {
 /// As `rehearse` does it for a stack that is not there yet. Answers how many trials there were.
 fn whole(members: u32) -> (usize, u32) {
     let (stack, world) = (crowd(members), Sandbox::in_memory());
-    world.furnish(&Furniture::of(&stack));
+    world.furnish(&Prerequisites::of(&stack));
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let forecast = runtime.block_on(async {
         let plan = planned(&world, &stack).await;

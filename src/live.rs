@@ -105,7 +105,7 @@ impl Live {
 
     /// For actions: what cannot even be sent was not carried out, and what is sent is sent within
     /// the time the lock gives an effect.
-    async fn door(&self) -> Result<Link, Refused> {
+    async fn link_for_writes(&self) -> Result<Link, Refused> {
         let link = self.link().await.map_err(|unseen| Refused::Denied(unseen.to_string()))?;
         Ok(link.within(EFFECT))
     }
@@ -134,7 +134,7 @@ impl World for Live {
     }
 
     async fn perform(&self, action: &Action) -> Result<(), Refused> {
-        perform::perform(&self.door().await?, action).await
+        perform::perform(&self.link_for_writes().await?, action).await
     }
 
     async fn why_it_stays(&self, scope: &DatabaseScope, id: i64) -> Option<String> {
@@ -142,11 +142,11 @@ impl World for Live {
     }
 
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), Refused> {
-        record::keep(&self.door().await?, inventory).await
+        record::keep(&self.link_for_writes().await?, inventory).await
     }
 
     async fn drop_record(&self, namespace: &str, stack: &str) -> Result<(), Refused> {
-        record::drop_record(&self.door().await?, namespace, stack).await
+        record::drop_record(&self.link_for_writes().await?, namespace, stack).await
     }
 
     async fn compare_and_swap(
@@ -155,7 +155,7 @@ impl World for Live {
         manifest: &Value,
         version: Option<&Version>,
     ) -> Result<Version, Refused> {
-        swap::swap(&self.door().await?, object, manifest, version).await
+        swap::swap(&self.link_for_writes().await?, object, manifest, version).await
     }
 
     async fn lacks(&self, rights: &Rights) -> Vec<Right> {
@@ -195,7 +195,8 @@ mod tests {
             let (link, _) = scripted::server(Vec::new()).await;
             let live = Live::open(LiveOptions::default());
             assert!(live.link.set(Ok(Arc::new(link))).is_ok());
-            let (door, moment) = (live.door().await.expect("a door"), Duration::from_secs(1));
+            let (door, moment) =
+                (live.link_for_writes().await.expect("a door"), Duration::from_secs(1));
             assert!(door.is_over_after(EFFECT + moment) && !door.is_over_after(EFFECT - moment));
         };
         tokio::task::LocalSet::new().run_until(run).await;

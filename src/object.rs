@@ -69,7 +69,7 @@ pub const ANNOTATION_NAMES: &str = "tsinfra.dev/certificate-names";
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
 /// Annotation of a volume: the uid of the claim its data are to be deleted with.
-pub const ANNOTATION_CONDEMNED: &str = "tsinfra.dev/condemned-with";
+pub const ANNOTATION_PURGE_WITH: &str = "tsinfra.dev/condemned-with";
 /// Annotation of a pod's template: when `kubectl rollout restart` asked for a restart. It is kubectl's wherever it stands, and
 /// pods without it have another form.
 pub const ANNOTATION_RESTARTED: &str = "kubectl.kubernetes.io/restartedAt";

@@ -10,7 +10,7 @@ pub mod growth;
 pub mod identity;
 pub mod job;
 pub mod labels;
-pub mod outlook;
+pub mod region_impact;
 pub mod remedy;
 pub mod rule;
 pub mod saved;
@@ -36,7 +36,7 @@ use crate::stack::parts::{Names, PartAddress};
 use called::Called;
 use drift::{Drift, Learned};
 use graph::{Circle, StepGraph};
-use outlook::Outlook;
+use region_impact::RegionImpact;
 use remedy::Remedy;
 use rule::Rule;
 use selection::Selected;
@@ -94,7 +94,8 @@ pub struct Plan {
     pub conflicts: Vec<Conflict>,
     /// What a change of members means for region replicas, by cluster.
     #[serde(default)]
-    pub outlooks: Vec<Outlook>,
+    #[serde(rename = "outlooks")]
+    pub impacts: Vec<RegionImpact>,
     /// What the reader should know, and is no change.
     pub notes: Vec<String>,
     /// What a person can do about members that do not come back by themselves, by their pods' names. A saved plan has it in
@@ -340,21 +341,21 @@ impl Plan {
         leave.cloned().collect()
     }
 
-    /// Whether steps move what an outlook says members are evened out by.
-    pub fn evens_out(&self, outlook: &Outlook) -> bool {
+    /// Whether steps move what an impact says members are evened out by.
+    pub fn evens_out(&self, impact: &RegionImpact) -> bool {
         self.steps.values().any(|step| match &step.until {
             Until::Shown { cluster, fact: Fact::Held { .. } } => {
-                self.called(cluster) == outlook.cluster
+                self.called(cluster) == impact.cluster
             }
             _ => false,
         })
     }
 
     /// Whether databases of that cluster get more region groups, which new series fill.
-    pub fn adds_groups(&self, outlook: &Outlook) -> bool {
+    pub fn adds_groups(&self, impact: &RegionImpact) -> bool {
         self.steps.values().any(|step| match &step.until {
             Until::Shown { cluster, fact: Fact::Grows { .. } } => {
-                self.called(cluster) == outlook.cluster
+                self.called(cluster) == impact.cluster
             }
             _ => false,
         })
@@ -375,9 +376,9 @@ impl Plan {
             steps: self.steps.len(),
             waits: self.steps.values().filter(|step| step.until.waits()).count(),
             bytes_moved: self
-                .outlooks
+                .impacts
                 .iter()
-                .map(|outlook| outlook.bytes_moved(self.evens_out(outlook)))
+                .map(|impact| impact.bytes_moved(self.evens_out(impact)))
                 .fold(0, u64::saturating_add),
             moves_more: self.steps.values().any(|step| self.moves_unknown_bytes(step)),
             bytes_deleted: self.steps.values().map(|step| step.bytes).sum(),
@@ -400,8 +401,8 @@ impl Plan {
             return false;
         };
         let cluster = self.called(cluster);
-        let mut outlooks = self.outlooks.iter().filter(|outlook| outlook.cluster == cluster);
-        step.risk == Risk::Moves && !outlooks.any(|outlook| outlook.bytes.is_some())
+        let mut impacts = self.impacts.iter().filter(|impact| impact.cluster == cluster);
+        step.risk == Risk::Moves && !impacts.any(|impact| impact.bytes.is_some())
     }
 
     /// The steps in the order they are shown and may be run.

@@ -9,7 +9,7 @@ pub mod html;
 pub mod json;
 mod leaders;
 pub mod outcome;
-pub mod outlook;
+pub mod region_impact;
 pub mod paint;
 pub mod plan;
 pub mod roles;

@@ -43,7 +43,7 @@ mod databases;
 mod directories;
 mod jobs;
 mod nodes;
-mod furniture;
+mod prerequisites;
 mod copied;
 mod trouble;
 mod controllers;
@@ -63,7 +63,7 @@ pub use cluster::{Cluster, PodLife, SimEvent, Stage};
 pub use db_engine::simulated::{Load, Unloaded};
 use denial::Denial;
 pub use directories::Directories;
-pub use furniture::Furniture;
+pub use prerequisites::Prerequisites;
 pub use store::SandboxError;
 use store::Store;
 pub use trouble::{Mood, Trouble};
@@ -138,9 +138,9 @@ impl Sandbox {
     }
 
     /// Sees to it that there is what a stack expects to find on a real cluster.
-    pub fn furnish(&self, furniture: &Furniture) {
+    pub fn furnish(&self, prerequisites: &Prerequisites) {
         let before = self.cluster.borrow().revision;
-        furniture::bring(&mut self.cluster.borrow_mut(), furniture);
+        prerequisites::bring(&mut self.cluster.borrow_mut(), prerequisites);
         if self.cluster.borrow().revision != before {
             self.save_quietly();
         }
@@ -379,27 +379,31 @@ impl World for Sandbox {
             }
             Action::Delete { object, uid } => api::delete(cluster, object, uid),
             Action::Hold { volume: key, uid, claim, labels } => {
-                api::amend(cluster, key, |live| volume::hold(key, live, uid, claim, labels))
+                api::patch_as_read(cluster, key, |live| volume::hold(key, live, uid, claim, labels))
             }
             Action::Purge { volume: key, uid, claim } if cluster.get(key).is_some() => {
-                api::amend(cluster, key, |live| volume::purge(key, live, uid, claim))
+                api::patch_as_read(cluster, key, |live| volume::purge(key, live, uid, claim))
             }
             Action::Purge { .. } => Ok(()),
             Action::Relabel { object, uid, labels } => {
-                api::amend(cluster, object, |live| labels::relabel(object, live, uid, labels))
+                api::patch_as_read(cluster, object, |live| {
+                    labels::relabel(object, live, uid, labels)
+                })
             }
             Action::Execute { member, database, statement } => {
                 databases::say(cluster, database, member, statement)
             }
             Action::Start { job: key, labels } => {
-                api::amend(cluster, key, |live| job::start(key, live, labels))
+                api::patch_as_read(cluster, key, |live| job::start(key, live, labels))
             }
             Action::Retire { job, labels } => api::retire(cluster, job, labels),
             Action::Expand { claim, uid, volume, to, .. } => {
-                api::amend(cluster, claim, |live| growth::expand(claim, live, uid, volume, to))
+                api::patch_as_read(cluster, claim, |live| {
+                    growth::expand(claim, live, uid, volume, to)
+                })
             }
             Action::Scale { object: key, uid, from, to } => {
-                api::amend(cluster, key, |live| scale::scale(key, live, uid, (*from, *to)))
+                api::patch_as_read(cluster, key, |live| scale::scale(key, live, uid, (*from, *to)))
             }
             Action::Identify { stack, database, known, claims, .. } => {
                 databases::identify(cluster, stack, (database, known), claims)

@@ -51,7 +51,7 @@ impl Memory {
 
     /// How far a step is, by this look and those before.
     pub fn judge(&mut self, until: &Until, seen: &Observed) -> Progress {
-        let Some((address, member)) = leaver(until, seen) else {
+        let Some((address, member)) = leaving_member(until, seen) else {
             let undone = self.undone_move(until, seen).map(Progress::Undone);
             return undone.unwrap_or_else(|| wait::judge(until, seen));
         };
@@ -101,7 +101,10 @@ impl Memory {
 }
 
 /// The member a wait is to see leave, as long as it is listed.
-fn leaver<'a>(until: &'a Until, seen: &'a Observed) -> Option<(&'a str, &'a TopologyMember)> {
+fn leaving_member<'a>(
+    until: &'a Until,
+    seen: &'a Observed,
+) -> Option<(&'a str, &'a TopologyMember)> {
     let Until::Left { cluster, address, id } = until else { return None };
     let Some(DatabaseView::Seen(topology)) = seen.databases.get(cluster) else { return None };
     let member = topology.members.get(address).filter(|member| member.id == *id)?;
@@ -109,8 +112,8 @@ fn leaver<'a>(until: &'a Until, seen: &'a Observed) -> Option<(&'a str, &'a Topo
 }
 
 /// How much the member still holds that a wait is to see leave, and that is on its way out.
-pub fn held_by_leaver(until: &Until, seen: &Observed) -> Option<u64> {
-    let (_, member) = leaver(until, seen)?;
+pub fn held_by_leaving_member(until: &Until, seen: &Observed) -> Option<u64> {
+    let (_, member) = leaving_member(until, seen)?;
     (member.state == MemberState::Leaving).then_some(member.regions)
 }
 
@@ -119,6 +122,6 @@ pub fn held_by_leaver(until: &Until, seen: &Observed) -> Option<u64> {
 pub fn needs_no_telling(until: &Until, seen: &Observed) -> bool {
     let Until::Left { cluster, .. } = until else { return false };
     let answers = matches!(seen.databases.get(cluster), Some(DatabaseView::Seen(_)));
-    let leaver = leaver(until, seen);
-    answers && leaver.is_none_or(|(_, member)| member.state == MemberState::Leaving)
+    let leaving_member = leaving_member(until, seen);
+    answers && leaving_member.is_none_or(|(_, member)| member.state == MemberState::Leaving)
 }

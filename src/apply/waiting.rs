@@ -132,7 +132,7 @@ impl<'a> Wait<'a> {
         if self.step.action != Action::Await {
             pods::forget_earlier(&mut observed.events, self.begun);
         }
-        let held = leaving::held_by_leaver(until, &observed);
+        let held = leaving::held_by_leaving_member(until, &observed);
         self.stall.meet(held, self.course.world.elapsed());
         let progress = self.memory.judge(until, &observed);
         let counts = match progress {

@@ -70,7 +70,7 @@ pub(super) fn run(
     let play = Play { stack, purpose, consents, plan: &plan, is_quick };
     let trials = Trials::new(screen);
     let tell = |done, all| trials.tell(done, all);
-    let forecast = runtime.block_on(forecast::rehearse_aloud(&seen, &play, &tell));
+    let forecast = runtime.block_on(forecast::rehearse_with_progress(&seen, &play, &tell));
     trials.finish();
     let forecast = forecast.map_err(|unlike| {
         Failure::new(

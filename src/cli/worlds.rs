@@ -6,7 +6,7 @@ use super::exit::Failure;
 use super::screen::Screen;
 use crate::live::{Live, LiveOptions, Trace};
 use crate::plan::Connection;
-use crate::sandbox::{Furniture, Sandbox};
+use crate::sandbox::{Prerequisites, Sandbox};
 use crate::stack::Stack;
 use crate::survey::connection;
 use crate::wording::with_causes;
@@ -54,7 +54,7 @@ pub(super) fn open(
             };
             let sandbox = opened.map_err(|error| Failure::plain(with_causes(&error)))?;
             if let Some(stack) = stack {
-                sandbox.furnish(&Furniture::of(stack));
+                sandbox.furnish(&Prerequisites::of(stack));
             }
             Ok(AnyWorld::Sandbox(Box::new(sandbox)))
         }

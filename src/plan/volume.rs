@@ -9,7 +9,7 @@
 
 use serde_json::{Value, json};
 
-use crate::object::{ANNOTATION_CONDEMNED, Labels, ObjectKey};
+use crate::object::{ANNOTATION_PURGE_WITH, Labels, ObjectKey};
 
 /// The merge patch that keeps a volume when its claim goes; `None`: it is kept already. An error
 /// says how the volume is not the one that was meant.
@@ -25,7 +25,7 @@ pub fn hold(
         return Ok(None);
     }
     Ok(Some(json!({
-        "metadata": { "labels": labels, "annotations": { ANNOTATION_CONDEMNED: claim } },
+        "metadata": { "labels": labels, "annotations": { ANNOTATION_PURGE_WITH: claim } },
         "spec": { "persistentVolumeReclaimPolicy": "Retain" },
     })))
 }
@@ -38,7 +38,7 @@ pub fn purge(
     claim: &str,
 ) -> Result<Option<Value>, String> {
     belongs(key, live, uid, claim)?;
-    if condemned_with(live) != Some(claim) {
+    if to_purge_with(live) != Some(claim) {
         return Err(format!("{key} is not marked for deletion with that claim"));
     }
     if text(live, "/spec/persistentVolumeReclaimPolicy") == Some("Delete") {
@@ -53,13 +53,13 @@ pub fn purge(
 }
 
 /// The claim a volume was held for.
-pub fn condemned_with(volume: &Value) -> Option<&str> {
-    volume.get("metadata")?.get("annotations")?.get(ANNOTATION_CONDEMNED)?.as_str()
+pub fn to_purge_with(volume: &Value) -> Option<&str> {
+    volume.get("metadata")?.get("annotations")?.get(ANNOTATION_PURGE_WITH)?.as_str()
 }
 
 /// Whether a volume is kept when this claim goes, by our own doing.
 pub fn is_held(volume: &Value, claim: &str) -> bool {
-    condemned_with(volume) == Some(claim)
+    to_purge_with(volume) == Some(claim)
         && text(volume, "/spec/persistentVolumeReclaimPolicy") == Some("Retain")
 }
 

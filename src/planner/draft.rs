@@ -6,7 +6,7 @@ use crate::inventory::Inventory;
 use crate::object::ObjectKey;
 use crate::plan::called::Called;
 use crate::plan::drift::Drift;
-use crate::plan::outlook::Outlook;
+use crate::plan::region_impact::RegionImpact;
 use crate::plan::remedy::{Remedy, WayOn};
 use crate::plan::rule::Rule;
 use crate::plan::step::{Step, StepId, StepName, Who};
@@ -40,7 +40,7 @@ pub struct PlanDraft {
     /// What a person can do about members that do not come back by themselves, by their pods' names.
     pub remedies: BTreeMap<String, Remedy>,
     /// What a change of members means for region replicas.
-    pub outlooks: Vec<Outlook>,
+    pub impacts: Vec<RegionImpact>,
     /// The member that is replaced.
     pub replaces: Option<String>,
 }
@@ -138,7 +138,7 @@ impl PlanDraft {
             steps: self.steps,
             blocked: self.blocked.into_iter().collect(),
             conflicts: self.conflicts.into_iter().collect(),
-            outlooks: self.outlooks,
+            impacts: self.impacts,
             notes: self.notes,
             remedies: self.remedies,
             missing: Vec::new(),

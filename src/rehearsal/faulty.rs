@@ -347,8 +347,8 @@ impl<'a> Faulty<'a> {
             self.scene.rules.borrow_mut().miss_the_record();
         }
         let (namespace, stack) = (&self.scene.namespace, &self.scene.stack);
-        let mischief = FaultInjection { namespace, stack, pick: self.pick };
-        let replaced = self.scene.sandbox.disturb(|cluster| mischief.strike(cluster, fault));
+        let injection = FaultInjection { namespace, stack, pick: self.pick };
+        let replaced = self.scene.sandbox.disturb(|cluster| injection.strike(cluster, fault));
         if let Some(service) = replaced {
             self.plant(&service);
         }

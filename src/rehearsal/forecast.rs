@@ -125,11 +125,11 @@ pub type Tell<'a> = &'a (dyn Fn(usize, usize) + Sync);
 
 /// Rehearses a plan in a copy of what was seen.
 pub async fn rehearse(seen: &Observed, play: &Play<'_>) -> Result<Forecast, Unlike> {
-    rehearse_aloud(seen, play, &|_, _| ()).await
+    rehearse_with_progress(seen, play, &|_, _| ()).await
 }
 
 /// The same, and says after each trial how far it is.
-pub async fn rehearse_aloud(
+pub async fn rehearse_with_progress(
     seen: &Observed,
     play: &Play<'_>,
     tell: Tell<'_>,
@@ -159,7 +159,7 @@ pub async fn rehearse_aloud(
     let made = play.stack.as_made(&play.plan.names);
     let margins = straight.fewest.iter().map(|(place, counts)| margin(&made, place, *counts));
     let limits = play.plan.steps.values().map(|step| step.limit_seconds).sum();
-    let (tally, failures) = soak::try_all_aloud(operations, &places, &next);
+    let (tally, failures) = soak::try_all_with_progress(operations, &places, &next);
     Ok(Forecast {
         took: straight.took,
         limit: Duration::from_secs(limits),

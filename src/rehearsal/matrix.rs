@@ -10,7 +10,7 @@ use super::recording::Recording;
 use super::trial::{self, Executor, Ours, Report, Trial};
 use crate::object::{Kind, ObjectKey};
 use crate::plan::Purpose;
-use crate::sandbox::{Cluster, Furniture, Sandbox};
+use crate::sandbox::{Cluster, Prerequisites, Sandbox};
 use crate::stack::parts::PartAddress;
 use crate::stack::{LocalVolume, Move, Pool, Prepare, Stack, Storage, Tier, TierKind};
 
@@ -181,13 +181,13 @@ impl Operation {
 
 /// A world with what a stack expects to find; directories it has made are not there yet.
 pub fn furnished(stack: &Stack) -> Cluster {
-    let mut furniture = Furniture::of(stack);
+    let mut prerequisites = Prerequisites::of(stack);
     // One machine more than the first members need, for the one that is added.
     for number in 1..=4 {
-        furniture.nodes.entry(format!("worker-{number}")).or_default();
+        prerequisites.nodes.entry(format!("worker-{number}")).or_default();
     }
     let sandbox = Sandbox::in_memory();
-    sandbox.furnish(&furniture);
+    sandbox.furnish(&prerequisites);
     let mut cluster = sandbox.snapshot();
     for tier in stack.storage.values().filter(|tier| tier.prepare == Some(Prepare::Create)) {
         if let TierKind::Local(volumes) = &tier.kind {

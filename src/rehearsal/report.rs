@@ -14,7 +14,7 @@ use crate::plan::{Plan, Purpose};
 use crate::render::plan::{deleted, handed_over};
 use crate::render::steps::{self, ranges};
 use crate::render::text::{count, fold};
-use crate::render::{self, outlook};
+use crate::render::{self, region_impact};
 use crate::wording::{brief, seconds};
 
 /// Lines told of what happened in one that failed, without those of the lock.
@@ -51,7 +51,7 @@ pub fn text(plan: &Plan, forecast: &Forecast) -> String {
     say(&mut text, &took, "  ", "  ");
     let data = format!("Data: {} to move, {} to delete.", handed_over(&sum), deleted(&sum));
     say(&mut text, &data, "  ", "  ");
-    text.push_str(&outlook::section(plan));
+    text.push_str(&region_impact::section(plan));
     // A destroy takes all members away, and is meant to.
     if plan.purpose == Purpose::Apply {
         margins(&mut text, &forecast.margins);
@@ -265,7 +265,7 @@ pub fn json(plan: &Plan, forecast: &Forecast) -> Value {
         "simulated_seconds": forecast.took.as_secs(),
         "limit_seconds": forecast.limit.as_secs(),
         "bytes_to_move": plan.summary().bytes_moved,
-        "regions": plan.outlooks,
+        "regions": plan.impacts,
         "bytes_to_delete": plan.summary().bytes_deleted,
         "lowest": forecast.margins.iter().map(margin).collect::<Vec<_>>(),
         "crashes": forecast.crashes.iter().map(crash).collect::<Vec<_>>(),

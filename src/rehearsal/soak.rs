@@ -66,11 +66,11 @@ pub struct Tally {
 
 /// Tries all of them, on every core. Failures come in the order of their places.
 pub fn try_all(operations: &[Operation], places: &[Place]) -> (Tally, Vec<Failure>) {
-    try_all_aloud(operations, places, &|| ())
+    try_all_with_progress(operations, places, &|| ())
 }
 
 /// The same, and says when each of them is through.
-pub(super) fn try_all_aloud(
+pub(super) fn try_all_with_progress(
     operations: &[Operation],
     places: &[Place],
     next: &(dyn Fn() + Sync),

@@ -35,7 +35,7 @@ pub fn plan(plan: &Plan) -> Value {
         "steps": order.iter().map(|id| step(id, &plan.steps[*id])).collect::<Vec<Value>>(),
         "blocked": plan.blocked,
         "conflicts": plan.conflicts,
-        "regions": plan.outlooks,
+        "regions": plan.impacts,
         "notes": plan.notes,
         "not_running": plan.missing,
         "summary": sum,

@@ -6,8 +6,8 @@
 use std::fmt::Write as _;
 
 use super::drift;
-use super::outlook;
 use super::paint::Paint;
+use super::region_impact;
 use super::steps;
 use super::text::{NAME_MAX, WIDTH, brief, bytes, count, fold, harmless};
 use super::values;
@@ -53,8 +53,8 @@ pub fn plan(plan: &Plan, style: Style) -> String {
     text.push_str(&conflicts(plan));
     text.push_str(&steps::list(plan, style.full));
     text.push_str(&match style.full {
-        true => outlook::section_in_full(plan),
-        false => outlook::section(plan),
+        true => region_impact::section_in_full(plan),
+        false => region_impact::section(plan),
     });
     text.push_str(&blocked(plan, style.paint));
     text.push_str(&notes(plan));

@@ -163,7 +163,7 @@ pub(super) fn edit(
 }
 
 /// A merge patch of tsinfra's own on exactly what was looked at; `None`: nothing is to be changed.
-pub(super) fn amend(
+pub(super) fn patch_as_read(
     cluster: &mut Cluster,
     key: &ObjectKey,
     patch: impl FnOnce(&Value) -> Result<Option<Value>, String>,

@@ -291,7 +291,7 @@ pub(super) fn identify(
     let DatabaseView::Seen(topology) = view(cluster, scope) else { return Ok(()) };
     for (key, ids) in identity::all(&topology, known, claims) {
         if cluster.get(key).is_some() {
-            api::amend(cluster, key, |live| identity::mark(key, live, stack, &ids))?;
+            api::patch_as_read(cluster, key, |live| identity::mark(key, live, stack, &ids))?;
         }
     }
     Ok(())

@@ -6,7 +6,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tsinfra::object::{Kind, Labels, ObjectKey};
 use tsinfra::observed::{Observed, Scope};
-use tsinfra::sandbox::{Furniture, Sandbox};
+use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::world::World;
 
 use crate::stage::{Driver, IN_USE, Stage, lock};
@@ -64,7 +64,7 @@ impl Stage for SandboxStage {
     fn joins(&self, node: &str) {
         let sandbox = Sandbox::open(&self.folder().join(".tsinfra")).expect("the sandbox");
         let nodes = [(node.to_owned(), Labels::new())].into();
-        sandbox.furnish(&Furniture { nodes, ..Furniture::default() });
+        sandbox.furnish(&Prerequisites { nodes, ..Prerequisites::default() });
     }
 
     fn loses(&self, node: &str) {

@@ -65,7 +65,7 @@ use tsinfra::apply::{self, Outcome};
 use tsinfra::object::{Kind, LABEL_STACK, Labels, ObjectKey};
 use tsinfra::plan::{Plan, Purpose};
 use tsinfra::render;
-use tsinfra::sandbox::{Furniture, Sandbox};
+use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::modules::nothing;
 use tsinfra::stack::{self, Stack, Surroundings};
 use tsinfra::survey::{self, Request};
@@ -136,7 +136,7 @@ fn apply_all(world: &dyn World, stack: &Stack) -> Plan {
 /// Applies a stack to a sandbox that has what it names.
 pub(crate) fn comes_up(text: &str) {
     let (world, stack) = (Sandbox::in_memory(), stack(text));
-    world.furnish(&Furniture::of(&stack));
+    world.furnish(&Prerequisites::of(&stack));
     apply_all(&world, &stack);
     assert!(plan(&world, &stack).is_empty(), "{text}");
 }
@@ -152,7 +152,7 @@ fn destroy_all(world: &dyn World, stack: &Stack) -> Plan {
 fn sandbox() -> Sandbox {
     let sandbox = Sandbox::in_memory();
     let machines = (1..=5).map(|n| (format!("worker-{n}"), Labels::new()));
-    sandbox.furnish(&Furniture { nodes: machines.collect(), ..Furniture::default() });
+    sandbox.furnish(&Prerequisites { nodes: machines.collect(), ..Prerequisites::default() });
     sandbox
 }
 

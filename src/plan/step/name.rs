@@ -53,7 +53,7 @@ pub enum StepName<'a> {
     /// Has the database give the member up that was in a pod.
     GiveUp(&'a ObjectKey),
     /// Waits until the database has done so.
-    GivenUp(&'a ObjectKey),
+    ForcedRemoval(&'a ObjectKey),
     /// Marks a claim of a lost member.
     Mark(&'a ObjectKey),
     /// Marks a claim whose member the database was told to give up.
@@ -117,7 +117,7 @@ impl From<StepName<'_>> for StepId {
             StepName::Admit(pod) => of("admit", pod),
             StepName::Drain(pod) => format!("drain/{pod}"),
             StepName::GiveUp(pod) => of("give-up", pod),
-            StepName::GivenUp(pod) => of("given-up", pod),
+            StepName::ForcedRemoval(pod) => of("given-up", pod),
             StepName::Mark(claim) => of("mark", claim),
             StepName::Told(claim) => of("told", claim),
             StepName::Unmark(claim) => of("unmark", claim),

@@ -6,7 +6,7 @@ use db_engine::engine::{MemberState, TopologyMember};
 use crate::desired::DesiredPool;
 use crate::object::{ANNOTATION_MEMBER, Kind, LABEL_TIER, ObjectKey};
 use crate::observed::{LiveObject, Observed};
-use crate::plan::volume::{condemned_with, is_held};
+use crate::plan::volume::{is_held, to_purge_with};
 use crate::planner::input::PlanInput;
 use crate::stack::Reclaim;
 use crate::stack::quantity::Quantity;
@@ -97,7 +97,7 @@ pub fn volume_bytes(volume: &LiveObject) -> u64 {
 
 /// The claim a volume of ours was held for, and is not bound to any more.
 pub fn released_claim(volume: &LiveObject) -> Option<(ObjectKey, &str)> {
-    let uid = condemned_with(&volume.value)?;
+    let uid = to_purge_with(&volume.value)?;
     if volume.text("/spec/claimRef/uid") != Some(uid) {
         return None;
     }
@@ -112,7 +112,7 @@ pub fn claim_of(volume: &LiveObject) -> Option<ObjectKey> {
 
 /// Whether a volume was held for a claim: it belongs to a claim, not to a tier.
 pub fn is_held_for_a_claim(key: &ObjectKey, live: &LiveObject) -> bool {
-    key.kind == Kind::PersistentVolume && condemned_with(&live.value).is_some()
+    key.kind == Kind::PersistentVolume && to_purge_with(&live.value).is_some()
 }
 
 /// Whether a member has come with new volumes, and the database waits for the one of its name that had others: its claims

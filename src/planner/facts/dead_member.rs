@@ -87,8 +87,8 @@ impl<'a> DeadMember<'a> {
             _ => {}
         }
         // It runs, and is none of the database's: nothing is lost with what it has.
-        let is_stray = member.is_none() && is_ready && was_one && self.joins_by_itself();
-        if is_stray {
+        let is_unlisted = member.is_none() && is_ready && was_one && self.joins_by_itself();
+        if is_unlisted {
             set_refuses(input, self).map_or(Ok(()), Err)?;
         } else if is_new {
             // What it had is gone, wherever its volumes are.

@@ -77,7 +77,10 @@ impl<'a> ShrinkingPool<'a> {
 
     /// Those that leave, with their ordinals, the highest first, or why they cannot. Above all members of the
     /// set are those that came back into the database while it shrank, and hold nothing.
-    pub fn leavers(&self, input: &PlanInput<'_>) -> Result<Vec<(u32, LeavingMember)>, Refusal> {
+    pub fn leaving_members(
+        &self,
+        input: &PlanInput<'_>,
+    ) -> Result<Vec<(u32, LeavingMember)>, Refusal> {
         let leaves = driver(self.cluster.engine).voters_leave();
         if self.desired.role == Role::Control && !leaves {
             return Err(Refusal::new(
@@ -90,10 +93,10 @@ impl<'a> ShrinkingPool<'a> {
             Some(DatabaseView::Unreachable { why }) => return Err(self.unheard(why)),
             Some(DatabaseView::Absent) | None => return Err(self.unheard("no member is ready")),
         };
-        let mut leavers = Vec::new();
+        let mut leaving_members = Vec::new();
         for ordinal in self.listed_above(input, &topology).into_iter().rev() {
             match self.ghost(input, &mut topology, ordinal) {
-                Ok(ghost) => leavers.push((ordinal, ghost)),
+                Ok(ghost) => leaving_members.push((ordinal, ghost)),
                 Err(unfit) if retired_pools::is_retired(self.desired) => return Err(unfit),
                 Err(_) => {}
             }
@@ -104,11 +107,11 @@ impl<'a> ShrinkingPool<'a> {
         let (lost, others): (Vec<u32>, Vec<u32>) =
             ordinals.partition(|ordinal| self.is_lost(input, *ordinal));
         for ordinal in lost.into_iter().chain(others) {
-            members.push((ordinal, self.leaver(input, &mut topology, ordinal)?));
+            members.push((ordinal, self.leaving_member(input, &mut topology, ordinal)?));
         }
         members.sort_by_key(|(ordinal, _)| std::cmp::Reverse(*ordinal));
-        leavers.extend(members);
-        Ok(leavers)
+        leaving_members.extend(members);
+        Ok(leaving_members)
     }
 
     /// Whether a member is gone with its machine, or by the word of the user.
@@ -159,7 +162,7 @@ impl<'a> ShrinkingPool<'a> {
                 ),
             ));
         }
-        self.leaver(input, topology, ordinal)
+        self.leaving_member(input, topology, ordinal)
     }
 
     fn unheard(&self, why: &str) -> Refusal {
@@ -170,7 +173,7 @@ impl<'a> ShrinkingPool<'a> {
     }
 
     /// One of them; what comes after it finds it gone.
-    pub fn leaver(
+    pub fn leaving_member(
         &self,
         input: &PlanInput<'_>,
         topology: &mut Topology,
@@ -251,32 +254,33 @@ impl<'a> ShrinkingPool<'a> {
     pub fn shrunk(
         &self,
         input: &PlanInput<'_>,
-        (ordinal, leaver): (u32, &LeavingMember),
+        (ordinal, leaving_member): (u32, &LeavingMember),
         is_whole: bool,
     ) -> Until {
         let object = self.desired.set.clone();
         let others_are_lost = (self.desired.replicas()..ordinal).any(|it| self.is_lost(input, it));
-        if pod_to_force_delete(input, leaver).is_some() {
+        if pod_to_force_delete(input, leaving_member).is_some() {
             Until::ControllerSynced { object }
         } else if is_whole && !others_are_lost {
             Until::Rolled { object, replicas: ordinal }
         } else {
-            Until::Gone { object: leaver.pod.clone() }
+            Until::Gone { object: leaving_member.pod.clone() }
         }
     }
 
     /// Its members below an ordinal that are not gone for good.
-    pub fn others(&self, leavers: &[(u32, LeavingMember)], below: u32) -> Vec<u32> {
-        let is_lost = |ordinal: &u32| leavers.iter().any(|(it, one)| it == ordinal && one.is_lost);
+    pub fn others(&self, leaving_members: &[(u32, LeavingMember)], below: u32) -> Vec<u32> {
+        let is_lost =
+            |ordinal: &u32| leaving_members.iter().any(|(it, one)| it == ordinal && one.is_lost);
         (0..below).filter(|ordinal| !is_lost(ordinal)).collect()
     }
 
     /// What everything that comes after a drain relies on.
-    pub fn left(&self, leaver: &LeavingMember) -> Expect {
+    pub fn left(&self, leaving_member: &LeavingMember) -> Expect {
         Expect::Left {
-            object: leaver.pod.clone(),
+            object: leaving_member.pod.clone(),
             cluster: self.cluster.name.clone(),
-            address: leaver.address.clone(),
+            address: leaving_member.address.clone(),
         }
     }
 }

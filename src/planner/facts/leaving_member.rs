@@ -49,8 +49,9 @@ pub struct Consequence {
 /// The pod of a member that has left, if nobody will stop it.
 pub fn pod_to_force_delete<'a>(
     input: &PlanInput<'a>,
-    leaver: &LeavingMember,
+    leaving_member: &LeavingMember,
 ) -> Option<&'a LiveObject> {
-    let live = input.observed.objects.get(&leaver.pod)?;
-    (leaver.is_lost && machines::machine_state(input, live) == MachineState::Gone).then_some(live)
+    let live = input.observed.objects.get(&leaving_member.pod)?;
+    (leaving_member.is_lost && machines::machine_state(input, live) == MachineState::Gone)
+        .then_some(live)
 }

@@ -218,10 +218,10 @@ impl IncompleteMember {
 pub fn all_lack_one(
     input: &PlanInput<'_>,
     pool: &DesiredPool,
-    halves: &[&IncompleteMember],
+    incomplete: &[&IncompleteMember],
 ) -> Option<Refusal> {
-    let missing: Vec<ObjectKey> = halves.iter().flat_map(|half| half.missing.clone()).collect();
-    let kept: Vec<ObjectKey> = halves.iter().flat_map(|half| half.kept.clone()).collect();
+    let missing: Vec<ObjectKey> = incomplete.iter().flat_map(|half| half.missing.clone()).collect();
+    let kept: Vec<ObjectKey> = incomplete.iter().flat_map(|half| half.kept.clone()).collect();
     let is_of_all = (0..pool.replicas()).all(|ordinal| {
         missing.iter().any(|claim| claim.ordinal() == Some(ordinal))
             || claims::of_member(input, &pool.set, ordinal).is_empty()

@@ -3,7 +3,7 @@
 use crate::desired::preparation;
 use crate::object::{Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey};
 use crate::observed::{DatabaseView, LiveObject};
-use crate::plan::volume::condemned_with;
+use crate::plan::volume::to_purge_with;
 use crate::planner::facts::claims::claim_of;
 use crate::planner::facts::{machines, ownership};
 use crate::planner::input::PlanInput;
@@ -25,7 +25,7 @@ pub fn unfit(input: &PlanInput<'_>, tier: &Tier, key: &ObjectKey) -> Option<Stri
         Some("this stack does not manage it".to_owned())
     } else if machines::is_on_a_machine_away(input, &live.value) {
         Some("its machine does not run".to_owned())
-    } else if live.is_leaving() || condemned_with(&live.value).is_some() {
+    } else if live.is_leaving() || to_purge_with(&live.value).is_some() {
         Some("it is being deleted".to_owned())
     } else if !is_asked_for || !input.stack.paths.iter().any(is_inside) {
         Some("its directory is not the one the stack declares inside its `paths`".to_owned())

@@ -21,7 +21,7 @@ use db_engine::placement::layout::{Duty, Layout, Member};
 use crate::desired::{Desired, DesiredCluster, DesiredPool, members};
 use crate::object::{Kind, LABEL_CLUSTER};
 use crate::observed::{DatabaseView, Observed};
-use crate::plan::outlook::Outlook;
+use crate::plan::region_impact::RegionImpact;
 use crate::planner::facts::members::ordinal_of;
 use crate::planner::facts::regions::coming_groups::ComingGroups;
 use crate::planner::facts::regions::moving::{moving, one_by_one, ordered};
@@ -154,7 +154,7 @@ impl RegionsOf<'_> {
 }
 
 /// Who is there, comes and goes; not yet what that means.
-pub fn beginning(of: &RegionsOf<'_>, leaving: &BTreeSet<u32>) -> Outlook {
+pub fn beginning(of: &RegionsOf<'_>, leaving: &BTreeSet<u32>) -> RegionImpact {
     let layout = &of.held.layout;
     let (on_one_machine, in_one_zone) = layout::together(&of.layout());
     let holders: BTreeSet<usize> = layout.all_holders().iter().map(|it| *it as usize).collect();
@@ -167,7 +167,7 @@ pub fn beginning(of: &RegionsOf<'_>, leaving: &BTreeSet<u32>) -> Outlook {
         member.duty != Duty::KeepsAll && (holders.contains(place) || !computes(*place))
     };
     let takes = layout.members().iter().enumerate().filter(stores);
-    Outlook {
+    RegionImpact {
         cluster: of.input.stack.cluster_address(of.cluster).name().to_owned(),
         engine: of.engine,
         groups: count(layout.group_count()),
@@ -184,17 +184,17 @@ pub fn beginning(of: &RegionsOf<'_>, leaving: &BTreeSet<u32>) -> Outlook {
 }
 
 /// What new and leaving members mean for the regions of a cluster.
-pub fn outlook(of: &RegionsOf<'_>, leaving: &BTreeSet<u32>) -> Result<Outlook, NoWay> {
-    let (held, mut outlook) = (of.held, beginning(of, leaving));
+pub fn impact(of: &RegionsOf<'_>, leaving: &BTreeSet<u32>) -> Result<RegionImpact, NoWay> {
+    let (held, mut impact) = (of.held, beginning(of, leaving));
     // Who comes is there before anybody leaves.
     let mut layout = of.layout();
     let wanted = Wanted { tolerance: TOLERANCE, apart: driver(of.engine).replica_separation() };
     if leaving.is_empty() {
-        outlook.comes = forecast::comes(held, &layout);
+        impact.comes = forecast::comes(held, &layout);
         // As replicas are counted to fill members, so reasons and sizes are told.
         layout = layout.one_sized().unwrap_or(layout);
         let found = fill::fill(&layout, wanted).ok();
-        outlook.moving = found.map(|found| {
+        impact.moving = found.map(|found| {
             let ordered = ordered(&layout, &found.moves, 1);
             moving(of, &layout, wanted, (&found, &ordered))
         });
@@ -206,9 +206,9 @@ pub fn outlook(of: &RegionsOf<'_>, leaving: &BTreeSet<u32>) -> Result<Outlook, N
             Some(at_once) => ordered(&layout, &found.moves, at_once),
             None => one_by_one(&found.moves),
         };
-        outlook.moving = Some(moving(of, &layout, wanted, (&found, &ordered)));
+        impact.moving = Some(moving(of, &layout, wanted, (&found, &ordered)));
     }
-    Ok(outlook)
+    Ok(impact)
 }
 
 /// A number of things, as plans write it.

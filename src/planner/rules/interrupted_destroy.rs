@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::cluster::Role;
 
 use crate::desired::DesiredPool;
-use crate::object::{ANNOTATION_CONDEMNED, Kind, LABEL_CLUSTER, LABEL_POOL, ObjectKey};
+use crate::object::{ANNOTATION_PURGE_WITH, Kind, LABEL_CLUSTER, LABEL_POOL, ObjectKey};
 use crate::plan::Operation;
 use crate::plan::volume::is_held;
 use crate::planner::draft::PlanDraft;
@@ -91,7 +91,7 @@ pub fn tell_half_kept(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         let to_keep = match held.contains(cluster) {
             // By that annotation a volume is deleted whatever its policy is.
             true => format!(
-                "remove their annotation {ANNOTATION_CONDEMNED}, which an interrupted destroy has set,"
+                "remove their annotation {ANNOTATION_PURGE_WITH}, which an interrupted destroy has set,"
             ),
             false => "set `persistentVolumeReclaimPolicy: Retain` for the other volumes".to_owned(),
         };

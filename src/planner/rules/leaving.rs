@@ -23,10 +23,13 @@ use crate::wording::{bytes as size, count};
 const LARGER: &str = "keep more members, or first give the remaining members larger volumes";
 
 /// Says which members that leave are waited for, since they are not ready.
-pub fn tell_who_is_waited_for(plan: &mut PlanDraft, leavers: &[(u32, LeavingMember)]) {
-    let is_away =
-        |leaver: &LeavingMember| leaver.listed.as_ref().is_some_and(|it| it.away.is_some());
-    for (_, LeavingMember { pod, .. }) in leavers.iter().filter(|(_, leaver)| is_away(leaver)) {
+pub fn tell_who_is_waited_for(plan: &mut PlanDraft, leaving_members: &[(u32, LeavingMember)]) {
+    let is_away = |leaving_member: &LeavingMember| {
+        leaving_member.listed.as_ref().is_some_and(|it| it.away.is_some())
+    };
+    for (_, LeavingMember { pod, .. }) in
+        leaving_members.iter().filter(|(_, leaving_member)| is_away(leaving_member))
+    {
         let text = format!(
             "{} is not ready, so the apply waits for it. If it is lost, say so with --consent {pod}.",
             pod.name
@@ -151,7 +154,7 @@ pub fn check(
     pool: &DesiredPool,
 ) -> bool {
     let shrinking = ShrinkingPool::of(input, cluster, pool);
-    let refusal = shrinking.and_then(|it| Some((it.leavers(input).err()?, it)));
+    let refusal = shrinking.and_then(|it| Some((it.leaving_members(input).err()?, it)));
     if let Some((refusal, shrinking)) = &refusal {
         let address = input.stack.pool_address(cluster, &pool.name);
         let (has, wanted) = (count(shrinking.has as usize, "member"), pool.replicas());

@@ -64,7 +64,7 @@ fn note(input: &PlanInput<'_>, plan: &PlanDraft, cluster: &Cluster, pool: &Pool)
 }
 
 /// How many replicas steps move to each member of a cluster, and off it, by its pod's name. Steps know a cluster by the name it was
-/// made with, and outlooks by the one it has now.
+/// made with, and impacts by the one it has now.
 fn changes<'a>(
     plan: &'a PlanDraft,
     (cluster, called): (&str, &str),
@@ -77,8 +77,8 @@ fn changes<'a>(
     if !plan.steps.values().any(is_move) {
         return changes;
     }
-    let its = plan.outlooks.iter().filter(|outlook| outlook.cluster == called);
-    for one in its.filter_map(|outlook| outlook.moving.as_ref()).flat_map(|it| &it.moves) {
+    let its = plan.impacts.iter().filter(|impact| impact.cluster == called);
+    for one in its.filter_map(|impact| impact.moving.as_ref()).flat_map(|it| &it.moves) {
         changes.entry(&one.to).or_default().0 += 1;
         changes.entry(&one.from).or_default().1 += 1;
     }

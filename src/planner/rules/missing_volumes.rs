@@ -22,9 +22,9 @@ pub fn check(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         for pool in &desired.pools {
             let address = input.stack.pool_address(cluster, &pool.name);
             let all = (0..pool.replicas()).filter_map(|it| IncompleteMember::of(input, pool, it));
-            let halves: Vec<IncompleteMember> =
+            let incomplete: Vec<IncompleteMember> =
                 all.filter(|half| !half.is_replaced(input)).collect();
-            of_pool(input, plan, (&address, pool), &halves);
+            of_pool(input, plan, (&address, pool), &incomplete);
             put_together_otherwise(input, plan, (&address, pool));
         }
     }
@@ -34,10 +34,10 @@ fn of_pool(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     (address, pool): (&PartAddress, &DesiredPool),
-    halves: &[IncompleteMember],
+    incomplete: &[IncompleteMember],
 ) {
     let lacking: Vec<&IncompleteMember> =
-        halves.iter().filter(|half| !half.missing.is_empty()).collect();
+        incomplete.iter().filter(|half| !half.missing.is_empty()).collect();
     if let Some(refusal) = missing_volumes::all_lack_one(input, pool, &lacking) {
         plan.refuse(address, Rule::KeptClaims, refusal);
     } else {
@@ -52,7 +52,7 @@ fn of_pool(
     }
     bars_new_volumes(input, plan, pool, &lacking);
     let beside: Vec<&str> =
-        halves.iter().flat_map(|half| &half.beside).map(|it| it.name.as_str()).collect();
+        incomplete.iter().flat_map(|half| &half.beside).map(|it| it.name.as_str()).collect();
     if !beside.is_empty() {
         let reason = format!(
             "its members have kept {}, but the stack no longer gives them such a volume: they would start \
@@ -61,7 +61,7 @@ fn of_pool(
         );
         plan.block(address, Rule::KeptClaims, reason, PUT_BACK);
     }
-    for half in halves {
+    for half in incomplete {
         half.with_a_new_claim().into_iter().for_each(|told| plan.note(told));
         if let Some((one, other)) = &half.of_two_members {
             plan.block(

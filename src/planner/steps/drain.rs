@@ -32,38 +32,42 @@ pub fn leave_one_by_one(
     (database, after): (&DatabaseScope, &BTreeSet<StepId>),
     goes: impl Fn(&mut PlanDraft, (u32, &LeavingMember), BTreeSet<StepId>) -> BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    let leavers = shrinking.leavers(input).unwrap_or_default();
+    let leaving_members = shrinking.leaving_members(input).unwrap_or_default();
     let limit = shrinking.drain_seconds(input);
-    wait_for_no_other_lost_ones(input, plan, shrinking, &leavers);
-    let mut before = others_run(input, plan, shrinking, &leavers, after);
-    let is_told = |(_, leaver): &(u32, LeavingMember)| {
-        !leaver.is_lost && leaver.listed.as_ref().is_some_and(|listed| listed.told.is_some())
+    wait_for_no_other_lost_ones(input, plan, shrinking, &leaving_members);
+    let mut before = others_run(input, plan, shrinking, &leaving_members, after);
+    let is_told = |(_, leaving_member): &(u32, LeavingMember)| {
+        !leaving_member.is_lost
+            && leaving_member.listed.as_ref().is_some_and(|listed| listed.told.is_some())
     };
-    if !leavers.is_empty() && leavers.iter().all(is_told) {
+    if !leaving_members.is_empty() && leaving_members.iter().all(is_told) {
         let of = (shrinking.cluster.name.as_str(), shrinking.desired.name.as_str());
         before = waits::at_rest(input, plan, of, limit, before);
     }
     let is_member = |ordinal: u32| ordinal < shrinking.has;
-    let stay_ready = |ordinal: u32| stay_ready(shrinking, &leavers, ordinal);
-    let goes_first = |ordinal: u32, leaver: &LeavingMember| leaver.is_lost && is_member(ordinal);
-    for (ordinal, leaver) in leavers.iter().filter(|(it, leaver)| goes_first(*it, leaver)) {
+    let stay_ready = |ordinal: u32| stay_ready(shrinking, &leaving_members, ordinal);
+    let goes_first =
+        |ordinal: u32, leaving_member: &LeavingMember| leaving_member.is_lost && is_member(ordinal);
+    for (ordinal, leaving_member) in
+        leaving_members.iter().filter(|(it, leaving_member)| goes_first(*it, leaving_member))
+    {
         let ready = stay_ready(*ordinal);
-        let drained = drain(plan, shrinking, database, (leaver, limit), ready, &before);
+        let drained = drain(plan, shrinking, database, (leaving_member, limit), ready, &before);
         before.extend(drained);
     }
-    for (ordinal, leaver) in &leavers {
+    for (ordinal, leaving_member) in &leaving_members {
         let mut after = before.clone();
-        if !goes_first(*ordinal, leaver) {
+        if !goes_first(*ordinal, leaving_member) {
             let ready = stay_ready(*ordinal);
-            after.extend(drain(plan, shrinking, database, (leaver, limit), ready, &before));
+            after.extend(drain(plan, shrinking, database, (leaving_member, limit), ready, &before));
         }
         if !is_member(*ordinal) {
             before = after;
             continue;
         }
-        let gone = goes(plan, (*ordinal, leaver), after);
+        let gone = goes(plan, (*ordinal, leaving_member), after);
         for (claim, _) in claims::of_member(input, &shrinking.desired.set, *ordinal) {
-            purge_data::member_left(input, plan, claim, shrinking.left(leaver), &gone);
+            purge_data::member_left(input, plan, claim, shrinking.left(leaving_member), &gone);
         }
         before = gone;
     }
@@ -75,14 +79,14 @@ fn wait_for_no_other_lost_ones(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
-    leavers: &[(u32, LeavingMember)],
+    leaving_members: &[(u32, LeavingMember)],
 ) {
-    let gives_up = |leaver: &LeavingMember| {
-        let told = leaver.listed.as_ref().and_then(|listed| listed.told.as_ref());
+    let gives_up = |leaving_member: &LeavingMember| {
+        let told = leaving_member.listed.as_ref().and_then(|listed| listed.told.as_ref());
         told.is_some_and(|told| told.gives_up.is_some())
     };
     let cluster = input.desired.clusters.get(&shrinking.cluster.name);
-    if !leavers.iter().any(|(_, leaver)| gives_up(leaver)) {
+    if !leaving_members.iter().any(|(_, leaving_member)| gives_up(leaving_member)) {
         return;
     }
     for pool in cluster.into_iter().flat_map(|cluster| &cluster.pools) {
@@ -100,20 +104,20 @@ fn others_run(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
-    leavers: &[(u32, LeavingMember)],
+    leaving_members: &[(u32, LeavingMember)],
     after: &BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
     let is_whole = |live: &LiveObject| live.is_whole(i64::from(shrinking.has));
-    if !leavers.iter().all(|(_, leaver)| leaver.listed.is_some())
+    if !leaving_members.iter().all(|(_, leaving_member)| leaving_member.listed.is_some())
         || shrinking.live.is_none_or(is_whole)
     {
         return after.clone();
     }
-    if !leavers.iter().any(|(_, leaver)| leaver.is_lost) {
-        leaving::tell_who_is_waited_for(plan, leavers);
+    if !leaving_members.iter().any(|(_, leaving_member)| leaving_member.is_lost) {
+        leaving::tell_who_is_waited_for(plan, leaving_members);
         return [whole(plan, shrinking, after)].into();
     }
-    let (set, others) = (&shrinking.desired.set, shrinking.others(leavers, shrinking.has));
+    let (set, others) = (&shrinking.desired.set, shrinking.others(leaving_members, shrinking.has));
     if others.iter().all(|ordinal| is_ready(input, &shrinking.pod(*ordinal))) {
         return after.clone();
     }
@@ -134,17 +138,17 @@ fn others_run(
 /// good.
 fn stay_ready(
     shrinking: &ShrinkingPool<'_>,
-    leavers: &[(u32, LeavingMember)],
+    leaving_members: &[(u32, LeavingMember)],
     ordinal: u32,
 ) -> Vec<Expect> {
     let ready = |object: ObjectKey| Expect::Ready { object };
     if shrinking.live.is_none() {
         return vec![ready(shrinking.pod(ordinal))];
     }
-    if !leavers.iter().any(|(_, leaver)| leaver.is_lost) {
+    if !leaving_members.iter().any(|(_, leaving_member)| leaving_member.is_lost) {
         return vec![ready(shrinking.desired.set.clone())];
     }
-    let others = shrinking.others(leavers, ordinal + 1);
+    let others = shrinking.others(leaving_members, ordinal + 1);
     others.into_iter().map(|it| ready(shrinking.pod(it))).collect()
 }
 
@@ -158,12 +162,13 @@ pub fn drain(
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
     database: &DatabaseScope,
-    (leaver, limit_seconds): (&LeavingMember, u64),
+    (leaving_member, limit_seconds): (&LeavingMember, u64),
     ready: Vec<Expect>,
     after: &BTreeSet<StepId>,
 ) -> Option<StepId> {
-    let ListedMember { id, regions, away, told } = leaver.listed.as_ref()?;
-    let (pod, address, of) = (&leaver.pod, &leaver.address, &shrinking.cluster.name);
+    let ListedMember { id, regions, away, told } = leaving_member.listed.as_ref()?;
+    let (pod, address, of) =
+        (&leaving_member.pod, &leaving_member.address, &shrinking.cluster.name);
     let (title, name, mut is_loss) = (shrinking.desired.title, &pod.name, false);
     let is_storing = shrinking.desired.role != Role::Control;
     let (action, expects, heading) = match told {
@@ -252,11 +257,15 @@ pub fn force_delete(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
-    leaver: &LeavingMember,
+    leaving_member: &LeavingMember,
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    let Some(live) = leaving_member::pod_to_force_delete(input, leaver) else { return after };
-    let (left, until) = (shrinking.left(leaver), Until::Gone { object: leaver.pod.clone() });
+    let Some(live) = leaving_member::pod_to_force_delete(input, leaving_member) else {
+        return after;
+    };
+    let (left, until) =
+        (shrinking.left(leaving_member), Until::Gone { object: leaving_member.pod.clone() });
     let because = "its member has left, and its machine is gone";
-    [remove::force_delete_pod(plan, (&leaver.pod, live), because, left, after, until)].into()
+    [remove::force_delete_pod(plan, (&leaving_member.pod, live), because, left, after, until)]
+        .into()
 }

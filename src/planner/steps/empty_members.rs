@@ -10,7 +10,7 @@ use crate::desired::{DesiredCluster, DesiredPool};
 use crate::object::ObjectKey;
 use crate::observed::DatabaseView;
 use crate::plan::graph::StepGraph;
-use crate::plan::outlook::Moving;
+use crate::plan::region_impact::Moving;
 use crate::plan::step::{Action, Risk, Step, StepId, Until};
 use crate::planner::draft::{PlanDraft, join_id, settled};
 use crate::planner::facts::regions::shares::{Filling, WANTED};

@@ -92,7 +92,7 @@ pub fn force_removal(
     let title = format!("wait until the database no longer lists {} {}", lost.pool.title, pod.name);
     let until = Until::Left { cluster: of, address, id: *id };
     let because = "until then the database counts it as a member";
-    let step_id: StepId = StepName::GivenUp(&pod).into();
+    let step_id: StepId = StepName::ForcedRemoval(&pod).into();
     plan.step(step_id.clone(), Step::waiting(title, because, before, until, limit));
     [step_id].into()
 }

@@ -33,7 +33,7 @@ pub fn members_to_come(
         {
             continue;
         }
-        tell_strays(input, plan, name, pool);
+        tell_unlisted(input, plan, name, pool);
         tell_unreached(input, plan, name, pool);
         let can_be_asked = pool.role != Role::Control || can_be_asked(input, name, cluster);
         let because = "some of them are not running";
@@ -48,7 +48,7 @@ pub fn members_to_come(
 
 /// Says what helps who runs without being let in. A ConfigNode of IoTDB 2.0.1-beta was seen to do so for good, after it had
 /// first started on a machine that had hardly any time for it.
-fn tell_strays(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, pool: &DesiredPool) {
+fn tell_unlisted(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, pool: &DesiredPool) {
     let view = input.observed.databases.get(cluster);
     if pool.role != Role::Control || !matches!(view, Some(DatabaseView::Seen(_))) {
         return;
@@ -126,7 +126,7 @@ pub fn missing_members(
             _ => pool.role != Role::Control,
         };
         if missing {
-            tell_strays(input, plan, name, pool);
+            tell_unlisted(input, plan, name, pool);
             waits::join(
                 input,
                 plan,

@@ -46,7 +46,7 @@ pub fn left_claims(input: &PlanInput<'_>, plan: &mut PlanDraft) {
                     && let Some(purge) = purge_volume::left_released(input, plan, volume, live)
                 {
                     let expects = purge_data::nobody_needs(input, &purge.claim, left);
-                    purge.of_a_leaver(plan, after, expects);
+                    purge.of_a_leaving_member(plan, after, expects);
                 }
             }
         }
@@ -79,8 +79,8 @@ fn remove_unset_member(
         // Its pod went a moment ago, or it is not where its name says.
         return None;
     }
-    let leaver = match shrinking.leaver(input, &mut topology.clone(), ordinal) {
-        Ok(leaver) => leaver,
+    let leaving_member = match shrinking.leaving_member(input, &mut topology.clone(), ordinal) {
+        Ok(leaving_member) => leaving_member,
         Err(why) => {
             let member = member?;
             let holds = wording::held(member.regions, words_of(&member.kind));
@@ -108,9 +108,9 @@ fn remove_unset_member(
             return None;
         }
     };
-    let left = shrinking.left(&leaver);
+    let left = shrinking.left(&leaving_member);
     let database = &input.desired.clusters.get(name)?.database;
-    let timed = (&leaver, shrinking.drain_seconds(input));
+    let timed = (&leaving_member, shrinking.drain_seconds(input));
     let drained = drain(plan, &shrinking, database, timed, Vec::new(), &stopped);
     stopped.extend(drained);
     Some((left, stopped))

@@ -13,7 +13,7 @@ use db_engine::placement::layout::{Duty, Layout};
 use crate::desired::{DesiredCluster, DesiredPool};
 use crate::object::{Kind, ObjectKey};
 use crate::observed::DatabaseView;
-use crate::plan::outlook::Moving;
+use crate::plan::region_impact::Moving;
 use crate::plan::step::{Expect, Risk, Step, StepId, Until};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::durations::move_seconds;

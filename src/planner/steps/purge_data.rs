@@ -99,7 +99,7 @@ pub fn member_left(
     }
     if let Fate::Purged(volume, volume_live) = fate {
         let purge = Purge::of(claim.clone(), live.uid(), volume, volume_live);
-        purge.of_a_leaver(plan, [delete_id(claim)].into(), expects);
+        purge.of_a_leaving_member(plan, [delete_id(claim)].into(), expects);
     }
 }
 

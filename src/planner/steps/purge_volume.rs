@@ -71,7 +71,12 @@ impl Purge {
     }
 
     /// Of a member that has left: all that says so is asked once more.
-    pub fn of_a_leaver(self, plan: &mut PlanDraft, after: BTreeSet<StepId>, expects: Vec<Expect>) {
+    pub fn of_a_leaving_member(
+        self,
+        plan: &mut PlanDraft,
+        after: BTreeSet<StepId>,
+        expects: Vec<Expect>,
+    ) {
         let id = self.id();
         self.step(plan, after);
         if let Some(step) = plan.steps.get_mut(&id) {

@@ -3,7 +3,7 @@
 use db_engine::drivers::driver;
 
 use crate::observed::HoldingsView;
-use crate::plan::outlook::Outlook;
+use crate::plan::region_impact::RegionImpact;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::regions::shares::{Filling, WANTED};
 use crate::planner::facts::regions::{self, RegionsOf, moving};
@@ -48,8 +48,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             let moving = moving::moving(&decided, layout, WANTED, (found, &ordered));
             let after = move_regions::begin(input, plan, (name, cluster));
             move_regions::steps(input, plan, (name, cluster), (&of, &filling), &moving, after);
-            plan.outlooks
-                .push(Outlook { moving: Some(moving), ..regions::beginning(&of, &leaving) });
+            plan.impacts
+                .push(RegionImpact { moving: Some(moving), ..regions::beginning(&of, &leaving) });
             continue;
         }
         if joining.is_empty() && leaving.is_empty() {
@@ -57,12 +57,12 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         }
         let is_decided = !leaving.is_empty() && regions::can_be_placed(input, name);
         let of = RegionsOf { is_decided, ..of };
-        match regions::outlook(&of, &leaving) {
-            Ok(outlook) => {
-                if let Some(moving) = outlook.moving.as_ref().filter(|_| is_decided) {
+        match regions::impact(&of, &leaving) {
+            Ok(impact) => {
+                if let Some(moving) = impact.moving.as_ref().filter(|_| is_decided) {
                     empty_members::steps(input, plan, (name, cluster), (&of, &leaving), moving);
                 }
-                plan.outlooks.push(outlook);
+                plan.impacts.push(impact);
             }
             // Who may not leave at all is refused already.
             Err(_) if leaving::is_refused(plan, &of) => {}

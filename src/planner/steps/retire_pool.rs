@@ -52,18 +52,30 @@ pub fn members_leave(
     for pool in retired {
         let Some(shrinking) = ShrinkingPool::of(input, name, &pool) else { continue };
         let (database, run) = (&cluster.database, shrinking.all_are_listed(input));
-        let last =
-            leave_one_by_one(input, plan, &shrinking, (database, &after), |plan, leaver, after| {
+        let last = leave_one_by_one(
+            input,
+            plan,
+            &shrinking,
+            (database, &after),
+            |plan, leaving_member, after| {
                 match shrinking.live {
                     Some(live) => {
                         // Who never joined may never be ready.
-                        let until = shrinking.shrunk(input, leaver, run);
-                        let scaled = scale_down(plan, (&shrinking, live), until, leaver, after);
-                        drain::force_delete(input, plan, &shrinking, leaver.1, [scaled].into())
+                        let until = shrinking.shrunk(input, leaving_member, run);
+                        let scaled =
+                            scale_down(plan, (&shrinking, live), until, leaving_member, after);
+                        drain::force_delete(
+                            input,
+                            plan,
+                            &shrinking,
+                            leaving_member.1,
+                            [scaled].into(),
+                        )
                     }
-                    None => delete_pod(input, plan, &shrinking, leaver, after),
+                    None => delete_pod(input, plan, &shrinking, leaving_member, after),
                 }
-            });
+            },
+        );
         after.extend(last);
     }
 }
@@ -73,7 +85,7 @@ fn scale_down(
     plan: &mut PlanDraft,
     (shrinking, live): (&ShrinkingPool<'_>, &LiveObject),
     until: Until,
-    (ordinal, leaver): (u32, &LeavingMember),
+    (ordinal, leaving_member): (u32, &LeavingMember),
     after: BTreeSet<StepId>,
 ) -> StepId {
     let (set, uid) = (&shrinking.desired.set, live.uid().to_owned());
@@ -83,9 +95,9 @@ fn scale_down(
     let unchanged = Expect::Unchanged { object, uid: uid.clone(), digest };
     let step = Step {
         action: Action::Scale { object: set.clone(), uid, from: ordinal + 1, to: ordinal },
-        title: format!("scale {set} down to {members}, which stops {}", leaver.pod.name),
+        title: format!("scale {set} down to {members}, which stops {}", leaving_member.pod.name),
         because: BECAUSE.to_owned(),
-        expects: vec![unchanged, shrinking.left(leaver)],
+        expects: vec![unchanged, shrinking.left(leaving_member)],
         after,
         until,
         limit_seconds: shrinking.desired.ready_within_seconds * u64::from(ordinal.max(1)),
@@ -101,18 +113,19 @@ fn delete_pod(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
-    (_, leaver): (u32, &LeavingMember),
+    (_, leaving_member): (u32, &LeavingMember),
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    if leaving_member::pod_to_force_delete(input, leaver).is_some() {
-        return drain::force_delete(input, plan, shrinking, leaver, after);
+    if leaving_member::pod_to_force_delete(input, leaving_member).is_some() {
+        return drain::force_delete(input, plan, shrinking, leaving_member, after);
     }
-    let Some(live) = input.observed.objects.get(&leaver.pod) else { return after };
-    let (id, until) = (delete_id(&leaver.pod), Until::Gone { object: leaver.pod.clone() });
-    delete(plan, &leaver.pod, live, BECAUSE, after, until, STOP_SECONDS_MIN);
+    let Some(live) = input.observed.objects.get(&leaving_member.pod) else { return after };
+    let (id, until) =
+        (delete_id(&leaving_member.pod), Until::Gone { object: leaving_member.pod.clone() });
+    delete(plan, &leaving_member.pod, live, BECAUSE, after, until, STOP_SECONDS_MIN);
     if let Some(step) = plan.steps.get_mut(&id) {
         let nobody_makes_it_anew = Expect::Gone { object: shrinking.desired.set.clone() };
-        step.expects.extend([shrinking.left(leaver), nobody_makes_it_anew]);
+        step.expects.extend([shrinking.left(leaving_member), nobody_makes_it_anew]);
     }
     [id].into()
 }

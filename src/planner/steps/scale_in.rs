@@ -47,16 +47,23 @@ pub fn steps(
             format!("set nodes = {} and apply the rest first, then lower it", shrinking.has),
         );
     }
-    leave_one_by_one(input, plan, &shrinking, (&cluster.database, after), |plan, leaver, after| {
-        let shrinks = shrink(input, plan, (&shrinking, live), change, leaver, after);
-        let after = drain::force_delete(input, plan, &shrinking, leaver.1, [shrinks].into());
-        let is_last = leaver.0 == pool.replicas();
-        if is_last && leaving_member::pod_to_force_delete(input, leaver.1).is_some() {
-            let because = "the remaining members must be ready";
-            return [waits::rolled(plan, pool, leaver.0, because, after)].into();
-        }
-        after
-    });
+    leave_one_by_one(
+        input,
+        plan,
+        &shrinking,
+        (&cluster.database, after),
+        |plan, leaving_member, after| {
+            let shrinks = shrink(input, plan, (&shrinking, live), change, leaving_member, after);
+            let after =
+                drain::force_delete(input, plan, &shrinking, leaving_member.1, [shrinks].into());
+            let is_last = leaving_member.0 == pool.replicas();
+            if is_last && leaving_member::pod_to_force_delete(input, leaving_member.1).is_some() {
+                let because = "the remaining members must be ready";
+                return [waits::rolled(plan, pool, leaving_member.0, because, after)].into();
+            }
+            after
+        },
+    );
     true
 }
 
@@ -66,7 +73,7 @@ fn shrink(
     plan: &mut PlanDraft,
     (shrinking, live): (&ShrinkingPool<'_>, &LiveObject),
     change: &Change,
-    (ordinal, leaver): (u32, &LeavingMember),
+    (ordinal, leaving_member): (u32, &LeavingMember),
     after: BTreeSet<StepId>,
 ) -> StepId {
     let (set, is_last) = (&shrinking.desired.set, ordinal == shrinking.desired.replicas());
@@ -79,7 +86,7 @@ fn shrink(
         _ => &live.value,
     };
     let digest = fields::digest(&manifest, &with_replicas(before, ordinal + 1));
-    let mut expects = vec![shrinking.left(leaver)];
+    let mut expects = vec![shrinking.left(leaving_member)];
     if ordinal + 1 == shrinking.has {
         let (object, uid) = (set.clone(), live.uid().to_owned());
         expects.push(Expect::Unchanged { object, uid, digest: digest.clone() });
@@ -97,11 +104,11 @@ fn shrink(
             manifest,
             force: change.fields.iter().any(|field| field.drifted_by.is_some()),
         },
-        title: format!("scale {set} down to {members}, which stops {}", leaver.pod.name),
+        title: format!("scale {set} down to {members}, which stops {}", leaving_member.pod.name),
         because: change.because.clone(),
         expects,
         after,
-        until: shrinking.shrunk(input, (ordinal, leaver), true),
+        until: shrinking.shrunk(input, (ordinal, leaving_member), true),
         limit_seconds: durations::ready_seconds(shrinking.desired),
         risk: Risk::None,
         bytes: 0,

@@ -7,8 +7,8 @@ use maud::{Markup, html};
 
 use super::words::{name, plural, prose, unfolded};
 use crate::plan::Plan;
-use crate::plan::outlook::{Moving, Outlook};
-use crate::render::outlook;
+use crate::plan::region_impact::{Moving, RegionImpact};
+use crate::render::region_impact;
 use crate::wording::{bytes, capitalized};
 
 /// Moves that are shown at once; more are folded.
@@ -21,15 +21,15 @@ struct Share {
     gets: (usize, u64),
 }
 
-/// All outlooks of a plan.
+/// All impacts of a plan.
 pub(super) fn section(plan: &Plan) -> Markup {
     html! {
-        @if !plan.outlooks.is_empty() {
+        @if !plan.impacts.is_empty() {
             section aria-labelledby="regions" {
                 h2 #regions { "What it means for the data" }
-                @for outlook in &plan.outlooks {
-                    p { (prose(&unfolded(&outlook::one(plan, outlook, false)))) }
-                    @if let Some(moving) = carried_out(plan, outlook) { (moves(outlook, moving)) }
+                @for impact in &plan.impacts {
+                    p { (prose(&unfolded(&region_impact::one(plan, impact, false)))) }
+                    @if let Some(moving) = carried_out(plan, impact) { (moves(impact, moving)) }
                 }
             }
         }
@@ -37,13 +37,13 @@ pub(super) fn section(plan: &Plan) -> Markup {
 }
 
 /// The moves that steps of the plan make, and not those that would have to be made by hand.
-fn carried_out<'a>(plan: &Plan, outlook: &'a Outlook) -> Option<&'a Moving> {
-    let is_done = plan.evens_out(outlook) || !outlook.leaving.is_empty();
-    outlook.moving.as_ref().filter(|moving| is_done && !moving.moves.is_empty())
+fn carried_out<'a>(plan: &Plan, impact: &'a RegionImpact) -> Option<&'a Moving> {
+    let is_done = plan.evens_out(impact) || !impact.leaving.is_empty();
+    impact.moving.as_ref().filter(|moving| is_done && !moving.moves.is_empty())
 }
 
-fn moves(outlook: &Outlook, moving: &Moving) -> Markup {
-    let words = driver(outlook.engine).words();
+fn moves(impact: &RegionImpact, moving: &Moving) -> Markup {
+    let words = driver(impact.engine).words();
     let mut shares: BTreeMap<&str, Share> = BTreeMap::new();
     for it in &moving.moves {
         let gives = &mut shares.entry(&it.from).or_default().gives;
@@ -52,7 +52,7 @@ fn moves(outlook: &Outlook, moving: &Moving) -> Markup {
         *gets = (gets.0 + 1, gets.1.saturating_add(it.bytes));
     }
     let most = shares.values().map(|it| it.gives.0.max(it.gets.0)).max().unwrap_or(1);
-    let size = |size: u64| outlook.bytes.map(|_| bytes(size));
+    let size = |size: u64| impact.bytes.map(|_| bytes(size));
     html! {
         table {
             caption { "What members hand over and receive; all else stays where it is" }
@@ -82,7 +82,7 @@ fn moves(outlook: &Outlook, moving: &Moving) -> Markup {
                         th scope="col" { (capitalized(words.group)) }
                         th scope="col" { "Before" }
                         th scope="col" { "After" }
-                        @if outlook.bytes.is_some() { th scope="col" { "Size" } }
+                        @if impact.bytes.is_some() { th scope="col" { "Size" } }
                     }
                 }
                 tbody {

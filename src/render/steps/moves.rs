@@ -6,7 +6,7 @@ use db_engine::drivers::driver;
 
 use super::{Entry, moved_group};
 use crate::plan::Plan;
-use crate::plan::outlook::RegionMove;
+use crate::plan::region_impact::RegionMove;
 use crate::plan::step::{StepId, Until};
 use crate::render::text::seconds;
 use crate::wording::{bytes, count, grouped};
@@ -27,16 +27,16 @@ pub(super) fn together<'a>(
         Until::Shown { cluster, .. } => Some(cluster.as_str()),
         _ => None,
     });
-    let outlook = cluster.and_then(|cluster| {
-        plan.outlooks.iter().find(|outlook| outlook.cluster == plan.called(cluster))
+    let impact = cluster.and_then(|cluster| {
+        plan.impacts.iter().find(|impact| impact.cluster == plan.called(cluster))
     });
-    let moves: Vec<&RegionMove> = outlook
-        .and_then(|outlook| outlook.moving.as_ref())
+    let moves: Vec<&RegionMove> = impact
+        .and_then(|impact| impact.moving.as_ref())
         .into_iter()
         .flat_map(|moving| &moving.moves)
         .filter(|one| groups.contains(&one.region))
         .collect();
-    let word = outlook.map_or("region replica", |it| driver(it.engine).words().replica);
+    let word = impact.map_or("region replica", |it| driver(it.engine).words().replica);
     let size = moves.iter().fold(0_u64, |sum, one| sum.saturating_add(one.bytes));
     let size = if size > 0 { format!(" ({})", bytes(size)) } else { String::new() };
     let members = |of: fn(&RegionMove) -> &str| among(moves.iter().map(|one| of(one)).collect());

@@ -127,7 +127,7 @@ fn the_record_is_not_taken_down_for_not_being_declared() {
 fn a_plan_is_pinned_to_the_classes_its_tiers_name() {
     let world = sandbox();
     let classes = [("fast".to_owned(), "Delete".to_owned())].into();
-    world.furnish(&Furniture { classes, ..Furniture::default() });
+    world.furnish(&Prerequisites { classes, ..Prerequisites::default() });
     let named = STACK.replace("provisioner = \"sandbox.tsinfra.dev\"", "class = \"fast\"");
     let plan = plan(&world, &stack(&named));
     let class = ObjectKey::global(Kind::StorageClass, "fast");
@@ -233,7 +233,7 @@ fn a_tier_of_labelled_machines_has_a_volume_for_each_member() {
         let world = sandbox();
         let labels: Labels = [("disks".to_owned(), "fast".to_owned())].into();
         let nodes = (0..machines).map(|n| (format!("fast-{n}"), labels.clone())).collect();
-        world.furnish(&Furniture { nodes, ..Furniture::default() });
+        world.furnish(&Prerequisites { nodes, ..Prerequisites::default() });
         let expected = if refused { vec![("volumes", "storage.cloud")] } else { Vec::new() };
         assert_eq!(rules(&plan(&world, &stack)), expected, "{machines} machines, 6 members");
     }

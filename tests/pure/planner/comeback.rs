@@ -27,7 +27,7 @@ fn roomy() -> String {
 fn world(text: &str, machines: u32) -> Sandbox {
     let world = Sandbox::in_memory();
     let nodes = (1..=machines).map(|n| (format!("worker-{n}"), Labels::new())).collect();
-    world.furnish(&Furniture { nodes, ..Furniture::default() });
+    world.furnish(&Prerequisites { nodes, ..Prerequisites::default() });
     apply_all(&world, &stack(text));
     world
 }

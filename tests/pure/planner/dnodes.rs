@@ -251,7 +251,7 @@ fn what_those_that_leave_hold_goes_to_those_that_stay_at_once() {
     let held: Vec<_> = held.collect();
     let goes = |it: &String| it.starts_with("power-data-4") || it.starts_with("power-data-5");
     assert!(!held.is_empty() && !held.iter().any(|members| members.iter().any(goes)), "{held:#?}");
-    assert_eq!(plan.outlooks[0].moving.as_ref().unwrap().moves.len(), 12);
+    assert_eq!(plan.impacts[0].moving.as_ref().unwrap().moves.len(), 12);
     assert_settled(&world, &four);
     assert_safe(&world);
 }

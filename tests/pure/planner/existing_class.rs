@@ -54,7 +54,7 @@ fn world(machines: u32, label: &str) -> Sandbox {
         let name = format!("worker-{n}");
         (name.clone(), Labels::from([(label.to_owned(), name)]))
     });
-    world.furnish(&Furniture { nodes: nodes.collect(), ..Furniture::default() });
+    world.furnish(&Prerequisites { nodes: nodes.collect(), ..Prerequisites::default() });
     let class = json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": "local-storage" },
         "provisioner": "kubernetes.io/no-provisioner", "reclaimPolicy": "Retain",

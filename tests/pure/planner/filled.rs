@@ -57,7 +57,7 @@ fn a_new_dnode_gets_its_share_and_then_nothing_is_planned() {
     assert_eq!(seen.groups.len(), 8, "all have come to rest");
     assert!(seen.groups.values().all(|holders| holders.len() == 3));
     let next = super::plan(&world, &four);
-    assert!(next.is_empty() && next.outlooks.is_empty() && next.notes.is_empty(), "{next:#?}");
+    assert!(next.is_empty() && next.impacts.is_empty() && next.notes.is_empty(), "{next:#?}");
 }
 
 /// TDengine takes one change at a time, and moves a vgroup safely only while all dnodes run.
@@ -79,7 +79,7 @@ fn without_being_asked_for_nothing_moves() {
     let (world, plain) = (loaded(), FOUR.replace("\"migrate\"", "\"none\""));
     let plan = apply_all(&world, &stack(&plain));
     assert!(moves(&plan).is_empty());
-    assert_eq!((plan.summary().bytes_moved, plan.outlooks.len()), (0, 1), "it is only told");
+    assert_eq!((plan.summary().bytes_moved, plan.impacts.len()), (0, 1), "it is only told");
     assert_eq!(counts(&topology(&world, &stack(&plain))), [8, 8, 8, 0]);
     // Asked for later, it is made good.
     assert_eq!(moves(&apply_all(&world, &stack(FOUR))).len(), 6);

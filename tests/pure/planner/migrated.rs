@@ -69,7 +69,7 @@ fn a_new_data_node_gets_its_share_and_then_nothing_is_planned() {
     assert_eq!(before.iter().sum::<u64>(), after.iter().sum::<u64>());
     assert_eq!(of_data(&world, &four), [5; 4]);
     let next = super::plan(&world, &four);
-    assert!(next.is_empty() && next.outlooks.is_empty(), "{next:#?}");
+    assert!(next.is_empty() && next.impacts.is_empty(), "{next:#?}");
 }
 
 #[test]

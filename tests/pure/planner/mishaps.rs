@@ -113,7 +113,7 @@ pub(super) fn create(sandbox: &Sandbox, object: ObjectKey, manifest: Value) {
 
 pub(super) fn class_that_deletes(sandbox: &Sandbox, _: &Stack) {
     let classes = [("fast".to_owned(), "Delete".to_owned())].into();
-    sandbox.furnish(&Furniture { classes, ..Furniture::default() });
+    sandbox.furnish(&Prerequisites { classes, ..Prerequisites::default() });
 }
 
 pub(super) fn strangers_service(sandbox: &Sandbox, _: &Stack) {

@@ -79,7 +79,7 @@ fn assert_typed(key: &ObjectKey, manifest: &Value) {
 /// Holds all that tsinfra sends for a stack against the types, and says which kinds there were.
 fn hold(stack: &Stack) -> BTreeSet<Kind> {
     let world = sandbox();
-    world.furnish(&Furniture::of(stack));
+    world.furnish(&Prerequisites::of(stack));
     let survey = block_on(survey::sight(&world, stack, |_| ())).unwrap();
     let mut all = pods_tried(&survey);
     all.extend(helpers(stack, &survey.desired));

@@ -2,7 +2,7 @@
 
 use super::*;
 use tsinfra::object::Labels;
-use tsinfra::sandbox::Furniture;
+use tsinfra::sandbox::Prerequisites;
 
 /// The message of the `PodScheduled` condition of `db-N`.
 fn unscheduled(sandbox: &Sandbox, name: &str) -> String {
@@ -110,12 +110,12 @@ fn a_sandbox_is_furnished_with_what_a_stack_expects_and_only_once() {
     let sandbox = prepared();
     let ssd: Labels = [("disk".to_owned(), "ssd".to_owned())].into();
     let hdd: Labels = [("disk".to_owned(), "hdd".to_owned())].into();
-    let furniture = Furniture {
+    let prerequisites = Prerequisites {
         nodes: [("rack-7".to_owned(), hdd.clone())].into(),
         machines: vec![(ssd, 3), (hdd, 3), (Labels::new(), 3)],
         classes: [("fast".to_owned(), "Retain".to_owned())].into(),
     };
-    sandbox.furnish(&furniture);
+    sandbox.furnish(&prerequisites);
     let nodes = all(&sandbox, Kind::Node);
     let with = |disk: &str| nodes.iter().filter(|node| node.label("disk") == Some(disk)).count();
     assert_eq!((with("ssd"), with("hdd"), nodes.len()), (3, 3, 6));
@@ -128,7 +128,7 @@ fn a_sandbox_is_furnished_with_what_a_stack_expects_and_only_once() {
         node.is_some_and(|node| !["worker-1", "worker-2", "worker-3"].contains(&node.as_str()))
     );
     let before = bytes(&sandbox);
-    sandbox.furnish(&furniture);
+    sandbox.furnish(&prerequisites);
     assert!(before == bytes(&sandbox));
 }
 

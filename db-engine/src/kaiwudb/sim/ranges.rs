@@ -152,13 +152,13 @@ impl KaiwudbSim {
         let stay = self.nodes.values().filter(|node| takes(node)).count() as u64;
         let leaves =
             |node: &Node| (node.is_decommissioning || self.is_spared(node)) && node.replicas > 0;
-        let leaver = self.nodes.iter().find(|(_, node)| leaves(node)).map(|(id, _)| *id);
-        if let Some(leaver) = leaver {
+        let leaving_member = self.nodes.iter().find(|(_, node)| leaves(node)).map(|(id, _)| *id);
+        if let Some(leaving_member) = leaving_member {
             // Seen: with as many nodes as replicas nothing moves, and nothing tells.
             if stay < self.wanted() || stay < self.replicas {
                 return false;
             }
-            self.change(leaver, -1);
+            self.change(leaving_member, -1);
             self.change(taker, 1);
             return true;
         }

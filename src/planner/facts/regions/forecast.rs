@@ -4,7 +4,7 @@ use db_engine::holdings::{Holdings, Partitions};
 use db_engine::placement::forecast::{Flow, Forecast, Holder, Never, forecast};
 use db_engine::placement::layout::{Duty, Layout};
 
-use crate::plan::outlook::{After, Comes};
+use crate::plan::region_impact::{After, Comes};
 use crate::planner::facts::regions::TOLERANCE;
 
 /// Forecast rows that are shown at most.

@@ -9,7 +9,7 @@ use db_engine::placement::layout::Layout;
 use db_engine::placement::rounds::{Limits, Rounds, rounds};
 use db_engine::placement::why::Reasons;
 
-use crate::plan::outlook::{Moving, RegionMove};
+use crate::plan::region_impact::{Moving, RegionMove};
 use crate::planner::facts::durations::migration_speed;
 use crate::planner::facts::regions::{RegionsOf, count};
 

@@ -7,18 +7,18 @@ use db_engine::database_change::Fact;
 
 use crate::observed::HoldingsView;
 use crate::plan::Plan;
-use crate::plan::outlook::Outlook;
+use crate::plan::region_impact::RegionImpact;
 use crate::plan::step::Until;
-use crate::planner::facts::regions::{RegionsOf, expected, outlook};
+use crate::planner::facts::regions::{RegionsOf, expected, impact};
 use crate::planner::input::PlanInput;
 
 /// Tells of each cluster what the steps that are left do; `whole` are the [`moves`] of the whole plan.
 pub fn keep(input: &PlanInput<'_>, plan: &mut Plan, whole: &BTreeMap<String, usize>) {
-    let all = std::mem::take(&mut plan.outlooks);
+    let all = std::mem::take(&mut plan.impacts);
     for name in input.desired.clusters.keys() {
         let called = input.stack.cluster_address(name);
-        let told = all.iter().find(|outlook| outlook.cluster == called.name());
-        plan.outlooks.extend(told.and_then(|told| of_part(input, plan, (name, told), whole)));
+        let told = all.iter().find(|impact| impact.cluster == called.name());
+        plan.impacts.extend(told.and_then(|told| of_part(input, plan, (name, told), whole)));
     }
 }
 
@@ -36,9 +36,9 @@ pub fn moves(plan: &Plan) -> BTreeMap<String, usize> {
 fn of_part(
     input: &PlanInput<'_>,
     plan: &Plan,
-    (name, told): (&str, &Outlook),
+    (name, told): (&str, &RegionImpact),
     whole: &BTreeMap<String, usize>,
-) -> Option<Outlook> {
+) -> Option<RegionImpact> {
     let cluster = input.desired.clusters.get(name)?;
     let Some(HoldingsView::Told(held)) = input.observed.holdings.get(name) else { return None };
     let (held, mut joining, mut leaving) = expected(input, (name, cluster), held);
@@ -53,11 +53,11 @@ fn of_part(
     if joining.is_empty() && leaving.is_empty() {
         // How even some of the moves make them nobody has reckoned.
         let (comes, moving, joining, leaving) = (None, None, 0, Vec::new());
-        return moves.map(|_| Outlook { comes, moving, joining, leaving, ..told.clone() });
+        return moves.map(|_| RegionImpact { comes, moving, joining, leaving, ..told.clone() });
     }
     let engine = cluster.database.engine;
     let (held, joining) = (&*held, &*joining);
     let of =
         RegionsOf { input, cluster: name, engine, held, joining, coming: &[], is_decided: false };
-    outlook(&of, &leaving).ok()
+    impact(&of, &leaving).ok()
 }

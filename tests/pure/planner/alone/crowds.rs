@@ -79,9 +79,9 @@ fn ten_thousand(seen: &mut Observed) {
 #[test]
 fn ten_thousand_members_are_told_in_a_few_lines() {
     let plan = plan_of(&world(), &crowd(11), Purpose::Apply, ten_thousand);
-    let outlook = &plan.outlooks[0];
-    assert_eq!((outlook.members, outlook.joining, outlook.replicas), (10_000, 1_000, 300_000));
-    let moving = outlook.moving.as_ref().unwrap();
+    let impact = &plan.impacts[0];
+    assert_eq!((impact.members, impact.joining, impact.replicas), (10_000, 1_000, 300_000));
+    let moving = impact.moving.as_ref().unwrap();
     assert!(moving.moves.len() > 20_000, "{}", moving.moves.len());
     assert!(moving.moves.iter().all(|it| it.to.starts_with("new member ")));
     assert_eq!((moving.moved, moving.outside), (moving.bound.max(moving.moved), 0));
@@ -104,9 +104,9 @@ fn a_hundred_of_ten_thousand_leave() {
         stack
     };
     let plan = plan_of(&world(), &ninety_nine_hundred, Purpose::Apply, ten_thousand);
-    let outlook = &plan.outlooks[0];
-    assert_eq!(outlook.leaving.len(), 100);
-    let moving = outlook.moving.as_ref().unwrap();
+    let impact = &plan.impacts[0];
+    assert_eq!(impact.leaving.len(), 100);
+    let moving = impact.moving.as_ref().unwrap();
     assert_eq!((moving.moved, moving.moves.len()), (moving.bound, 3_000));
     assert!(moving.moves.iter().all(|it| it.because.contains("is to hold nothing; ")));
 }
@@ -128,7 +128,7 @@ fn members_whose_regions_have_nowhere_to_go_do_not_leave() {
 #[test]
 fn a_plan_needs_nobody_to_tell() {
     let plan = plan_of(&world(), &stack(TWO), Purpose::Apply, |seen| seen.holdings.clear());
-    assert_eq!((plan.outlooks.len(), plan.blocked.len()), (0, 0));
+    assert_eq!((plan.impacts.len(), plan.blocked.len()), (0, 0));
     assert!(!plan.steps.is_empty());
 }
 
@@ -139,7 +139,7 @@ fn what_stands_in_the_way_is_told() {
     let plan = plan_of(&world(), &stack(&more), Purpose::Apply, |seen| {
         with(seen, holdings((3, of_three), 4, 3, |_| Duty::TakesAndGives));
     });
-    let moving = plan.outlooks[0].moving.as_ref().unwrap();
+    let moving = plan.impacts[0].moving.as_ref().unwrap();
     assert_eq!((moving.outside, moving.is_least), (5, false), "{moving:#?}");
     let hindrance = moving.hindrance.as_ref().unwrap();
     assert!(
@@ -156,7 +156,7 @@ fn what_stands_in_the_way_is_told() {
 fn a_crowd_is_rehearsed() {
     let (small, large) = (pools_of(3, 60), pools_of(3, 66));
     let world = Sandbox::in_memory();
-    world.furnish(&Furniture::of(&large));
+    world.furnish(&Prerequisites::of(&large));
     apply_all(&world, &small);
     let plan = plan(&world, &large);
     let seen = block_on(forecast::sight(&world, &large)).unwrap();
@@ -177,9 +177,9 @@ fn who_comes_takes_from_who_goes() {
         with(seen, holdings((3, of_three), 24, 2, |_| Duty::TakesAndGives));
     });
     assert!(plan.blocked.is_empty(), "{:#?}", plan.blocked);
-    let outlook = &plan.outlooks[0];
-    assert_eq!((outlook.joining, outlook.leaving.len()), (3, 3));
-    let moving = outlook.moving.as_ref().unwrap();
+    let impact = &plan.impacts[0];
+    assert_eq!((impact.joining, impact.leaving.len()), (3, 3));
+    let moving = impact.moving.as_ref().unwrap();
     assert_eq!((moving.moves.len(), moving.rounds), (48, 4), "each gives four at once");
     assert!(moving.moves.iter().all(|it| it.to.starts_with("history-fast-")));
 }
@@ -230,7 +230,7 @@ fn what_was_not_told_is_said() {
             let storing = topology.members.values_mut().filter(|it| it.kind == "DataNode");
             storing.for_each(|member| member.regions = regions);
         });
-        assert!(plan.outlooks.is_empty() && plan.blocked.is_empty());
+        assert!(plan.impacts.is_empty() && plan.blocked.is_empty());
         plan.notes.join("\n")
     };
     assert!(
@@ -251,7 +251,7 @@ fn what_expires_is_reckoned_with() {
             with(seen, Holdings { partitions, ..held });
         });
         let shown = render::plan::plan(&plan, Style::default());
-        (plan.outlooks[0].comes.clone().unwrap(), shown)
+        (plan.impacts[0].comes.clone().unwrap(), shown)
     };
     let (all, shown) = comes(None);
     assert!(
@@ -287,7 +287,7 @@ fn replicas_that_are_together_are_told() {
             }
         })
     };
-    let together = |plan: &Plan| (plan.outlooks[0].on_one_machine, plan.outlooks[0].in_one_zone);
+    let together = |plan: &Plan| (plan.impacts[0].on_one_machine, plan.impacts[0].in_one_zone);
     let shared = plan(["a", "a", "b"], ["x", "y", "y"]);
     assert_eq!(together(&shared), (10, 0));
     let shown = render::plan::plan(&shared, Style::default());

@@ -1,6 +1,6 @@
 //! Checks of the end of data, each by itself (rules 7 and 8).
 
-use tsinfra::object::{ANNOTATION_CONDEMNED, LABEL_TIER};
+use tsinfra::object::{ANNOTATION_PURGE_WITH, LABEL_TIER};
 use tsinfra::plan::{Operation, volume};
 
 use super::*;
@@ -99,7 +99,7 @@ fn a_volume_to_purge_that_was_given_to_another_claim_is_not_purged() {
                 LABEL_STACK: "plant", LABEL_PART_OF: apply_set_id("tsdb", "plant"),
                 LABEL_CLUSTER: "history",
             });
-            volume["metadata"]["annotations"] = json!({ ANNOTATION_CONDEMNED: gone.uid() });
+            volume["metadata"]["annotations"] = json!({ ANNOTATION_PURGE_WITH: gone.uid() });
             if !owner.is_empty() {
                 volume["spec"]["claimRef"]["uid"] = json!(owner);
             }
@@ -116,7 +116,7 @@ fn a_volume_to_purge_that_was_given_to_another_claim_is_not_purged() {
 fn a_volume_is_purged_only_as_it_was_marked_and_once_it_is_released() {
     let key = ObjectKey::global(Kind::PersistentVolume, "pv");
     let released = json!({
-        "metadata": { "uid": "v", "annotations": { ANNOTATION_CONDEMNED: "c" } },
+        "metadata": { "uid": "v", "annotations": { ANNOTATION_PURGE_WITH: "c" } },
         "spec": { "claimRef": { "uid": "c" }, "persistentVolumeReclaimPolicy": "Retain" },
         "status": { "phase": "Released" },
     });
@@ -127,7 +127,7 @@ fn a_volume_is_purged_only_as_it_was_marked_and_once_it_is_released() {
         ("/metadata/uid", json!("w")),
         ("/spec/claimRef/uid", json!("d")),
         ("/metadata/annotations", json!({})),
-        ("/metadata/annotations", json!({ ANNOTATION_CONDEMNED: "d" })),
+        ("/metadata/annotations", json!({ ANNOTATION_PURGE_WITH: "d" })),
         ("/status/phase", json!("Bound")),
         ("/status/phase", json!(null)),
     ] {

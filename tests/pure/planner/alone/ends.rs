@@ -174,7 +174,7 @@ fn an_object_of_a_stranger_does_not_come_on_record() {
 fn a_destroy_that_was_stopped_when_all_was_gone_leaves_nothing_behind() {
     let world = sandbox();
     let classes = [("fast".to_owned(), "Delete".to_owned())].into();
-    world.furnish(&Furniture { classes, ..Furniture::default() });
+    world.furnish(&Prerequisites { classes, ..Prerequisites::default() });
     let stack = stack(&STACK.replace("provisioner = \"sandbox.tsinfra.dev\"", "class = \"fast\""));
     apply_all(&world, &stack);
     let end = destruction(&world, &stack);

@@ -51,7 +51,7 @@ fn loaded() -> Sandbox {
 fn a_plan_asks_a_database_once_for_each_thing() {
     let world = Counted { world: loaded(), surveys: Cell::new(0), holdings: Cell::new(0) };
     let plan = plan(&world, &stack(TWO));
-    assert_eq!(plan.outlooks.len(), 1);
+    assert_eq!(plan.impacts.len(), 1);
     assert_eq!((world.surveys.get(), world.holdings.get()), (1, 1));
 }
 
@@ -63,8 +63,8 @@ fn a_copy_holds_the_regions_that_were_seen() {
     let seen = block_on(forecast::sight(&world, &two)).unwrap();
     let copy = Sandbox::resumed(Cluster::copied(&seen, &here.databases));
     let there = plan(&copy, &two);
-    assert!(!here.outlooks.is_empty());
-    assert_eq!(there.outlooks, here.outlooks);
+    assert!(!here.impacts.is_empty());
+    assert_eq!(there.impacts, here.impacts);
 }
 
 #[test]

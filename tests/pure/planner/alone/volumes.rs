@@ -96,7 +96,7 @@ fn wider(nodes: u8, volumes: &[(&str, &str)]) -> Stack {
 /// The notes of a plan that makes the stack so.
 fn notes(wider: &Stack) -> Vec<String> {
     let (world, _) = applied();
-    world.furnish(&tsinfra::sandbox::Furniture::of(wider));
+    world.furnish(&tsinfra::sandbox::Prerequisites::of(wider));
     plan_of(&world, wider, Purpose::Apply, |_| ()).notes
 }
 

@@ -3,9 +3,9 @@
 use db_engine::cluster::EngineKind;
 use serde::{Deserialize, Serialize};
 
-/// The outlook for one cluster whose storing members change.
+/// The impact for one cluster whose storing members change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outlook {
+pub struct RegionImpact {
     /// The cluster, as it is called.
     pub cluster: String,
     /// Whose words it is told in.
@@ -35,7 +35,7 @@ pub struct Outlook {
     pub moving: Option<Moving>,
 }
 
-impl Outlook {
+impl RegionImpact {
     /// Bytes that the plan itself moves, as far as the database tells: those of members that leave, or those that even
     /// members out, if steps do that.
     pub fn bytes_moved(&self, evens_out: bool) -> u64 {

@@ -17,7 +17,7 @@ const MACHINES_AT_LEAST: usize = 3;
 
 /// What must be there.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Furniture {
+pub struct Prerequisites {
     /// Machines by name, with labels beside the usual ones.
     pub nodes: BTreeMap<String, Labels>,
     /// Labels (or none), and how many machines carry them together at least.
@@ -26,22 +26,22 @@ pub struct Furniture {
     pub classes: BTreeMap<String, String>,
 }
 
-impl Furniture {
+impl Prerequisites {
     /// What a stack finds on a real cluster: nodes with the names and labels it asks for, and
     /// classes it names.
     pub fn of(stack: &Stack) -> Self {
-        let mut furniture = Self::default();
+        let mut prerequisites = Self::default();
         for tier in stack.storage.values() {
             match &tier.kind {
                 TierKind::Local(volumes) => {
                     let nodes = volumes.iter().map(|volume| (volume.node.clone(), Labels::new()));
-                    furniture.nodes.extend(nodes);
+                    prerequisites.nodes.extend(nodes);
                 }
                 TierKind::LocalOnNodes { labels, .. } => {
-                    furniture.machines.push((labels.clone(), MACHINES_AT_LEAST));
+                    prerequisites.machines.push((labels.clone(), MACHINES_AT_LEAST));
                 }
                 TierKind::CsiClass { class } => {
-                    furniture.classes.insert(class.clone(), policy(tier.reclaim).to_owned());
+                    prerequisites.classes.insert(class.clone(), policy(tier.reclaim).to_owned());
                 }
                 TierKind::Csi { .. } => {}
             }
@@ -54,12 +54,12 @@ impl Furniture {
                 other.pod.node_selector.iter().all(|it| labels.iter().any(|one| one == it))
             };
             let wanted = pools().filter(may_be_there).map(machines_of).sum();
-            furniture.machines.push((labels.clone(), MACHINES_AT_LEAST.max(wanted)));
+            prerequisites.machines.push((labels.clone(), MACHINES_AT_LEAST.max(wanted)));
         }
         for pool in pools() {
-            furniture.label_machines_with_volumes(stack, pool);
+            prerequisites.label_machines_with_volumes(stack, pool);
         }
-        furniture
+        prerequisites
     }
 
     /// Gives the machines that a stack names for a pool's volumes the labels that its pods require, but where another pool
@@ -106,14 +106,14 @@ fn machines_of(pool: &Pool) -> usize {
 }
 
 /// Adds what is not there yet; takes nothing away and changes no label's value.
-pub(super) fn bring(cluster: &mut Cluster, furniture: &Furniture) {
-    for (name, labels) in &furniture.nodes {
+pub(super) fn bring(cluster: &mut Cluster, prerequisites: &Prerequisites) {
+    for (name, labels) in &prerequisites.nodes {
         add_worker(cluster, name, labels);
     }
-    for (labels, at_least) in &furniture.machines {
+    for (labels, at_least) in &prerequisites.machines {
         label_machines(cluster, labels, *at_least);
     }
-    for (name, policy) in &furniture.classes {
+    for (name, policy) in &prerequisites.classes {
         add_class(cluster, name, policy);
     }
 }

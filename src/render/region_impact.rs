@@ -6,28 +6,28 @@ use db_engine::drivers::driver;
 
 use super::text::{bytes, count, fold};
 use crate::plan::Plan;
-use crate::plan::outlook::{Comes, Moving, Outlook};
+use crate::plan::region_impact::{Comes, Moving, RegionImpact};
 use crate::wording::{capitalized, grouped, permille, span};
 
 /// Members that are named at most.
 const NAMED: usize = 3;
 
-/// All outlooks of a plan, in short.
+/// All impacts of a plan, in short.
 pub fn section(plan: &Plan) -> String {
-    plan.outlooks.iter().map(|outlook| one(plan, outlook, false)).collect()
+    plan.impacts.iter().map(|impact| one(plan, impact, false)).collect()
 }
 
 /// The same with all that was reckoned.
 pub fn section_in_full(plan: &Plan) -> String {
-    plan.outlooks.iter().map(|outlook| one(plan, outlook, true)).collect()
+    plan.impacts.iter().map(|impact| one(plan, impact, true)).collect()
 }
 
-/// One outlook, in short or with all that was reckoned.
-pub(super) fn one(plan: &Plan, outlook: &Outlook, is_full: bool) -> String {
-    let (mut text, evens_out) = ("\n".to_owned(), plan.evens_out(outlook));
-    let Outlook { cluster, groups, replicas, members, joining, leaving, .. } = outlook;
-    let words = driver(outlook.engine).words();
-    let size = outlook.bytes.map(|it| format!(", {}", bytes(it))).unwrap_or_default();
+/// One impact, in short or with all that was reckoned.
+pub(super) fn one(plan: &Plan, impact: &RegionImpact, is_full: bool) -> String {
+    let (mut text, evens_out) = ("\n".to_owned(), plan.evens_out(impact));
+    let RegionImpact { cluster, groups, replicas, members, joining, leaving, .. } = impact;
+    let words = driver(impact.engine).words();
+    let size = impact.bytes.map(|it| format!(", {}", bytes(it))).unwrap_or_default();
     let come = match joining {
         0 => None,
         1 => Some("1 joins".to_owned()),
@@ -57,7 +57,7 @@ pub(super) fn one(plan: &Plan, outlook: &Outlook, is_full: bool) -> String {
     );
     say(&mut text, &head, "", "  ");
     for (number, place) in
-        [(outlook.on_one_machine, "on one machine"), (outlook.in_one_zone, "in one zone")]
+        [(impact.on_one_machine, "on one machine"), (impact.in_one_zone, "in one zone")]
     {
         if number > 0 {
             let groups = count(usize::try_from(number).unwrap_or(usize::MAX), words.group);
@@ -68,19 +68,19 @@ pub(super) fn one(plan: &Plan, outlook: &Outlook, is_full: bool) -> String {
             say(&mut text, &line, "  ", "  ");
         }
     }
-    if let Some(comes) = &outlook.comes {
+    if let Some(comes) = &impact.comes {
         by_itself(&mut text, comes, *joining);
     }
-    if let Some(moving) = &outlook.moving {
-        let later = match plan.adds_groups(outlook) {
+    if let Some(moving) = &impact.moving {
+        let later = match plan.adds_groups(impact) {
             true => " once new series have filled the new ones",
             false => "",
         };
-        moves(&mut text, (outlook, moving), evens_out, later);
+        moves(&mut text, (impact, moving), evens_out, later);
     }
     if is_full {
-        outlook.comes.iter().for_each(|comes| over_time(&mut text, comes));
-        outlook.moving.iter().for_each(|it| reckoned(&mut text, outlook, it, evens_out));
+        impact.comes.iter().for_each(|comes| over_time(&mut text, comes));
+        impact.moving.iter().for_each(|it| reckoned(&mut text, impact, it, evens_out));
     }
     text
 }
@@ -134,43 +134,48 @@ fn over_time(text: &mut String, comes: &Comes) {
 }
 
 /// What steps move, or that none do.
-fn moves(text: &mut String, (outlook, moving): (&Outlook, &Moving), evens_out: bool, later: &str) {
-    let is_left = !outlook.leaving.is_empty();
-    let line = match (moving.moves.is_empty(), outlook.comes.is_some()) {
+fn moves(
+    text: &mut String,
+    (impact, moving): (&RegionImpact, &Moving),
+    evens_out: bool,
+    later: &str,
+) {
+    let is_left = !impact.leaving.is_empty();
+    let line = match (moving.moves.is_empty(), impact.comes.is_some()) {
         // They are empty, or what they hold is lost with them: the steps say which.
         (true, _) if is_left => "No data moves.".to_owned(),
         (false, _) if is_left => format!(
             "{} will move to the remaining members.{}",
-            moved(outlook, moving),
-            duration(outlook, moving)
+            moved(impact, moving),
+            duration(impact, moving)
         ),
         (false, _) if evens_out => format!(
             "{} will move, so that all members hold {} amount{later}.{}",
-            moved(outlook, moving),
+            moved(impact, moving),
             if moving.outside == 0 { "about the same" } else { "a more similar" },
-            duration(outlook, moving)
+            duration(impact, moving)
         ),
         (_, true) => return,
-        (_, false) => format!("This plan moves no data to {}.", newcomers(outlook.joining)),
+        (_, false) => format!("This plan moves no data to {}.", newcomers(impact.joining)),
     };
     say(text, &line, "  ", "  ");
 }
 
 /// `70 replicas (6.2 GiB)`.
-fn moved(outlook: &Outlook, moving: &Moving) -> String {
+fn moved(impact: &RegionImpact, moving: &Moving) -> String {
     let replicas = match moving.moves.len() {
         1 => "1 replica".to_owned(),
         more => format!("{} replicas", grouped(more as u64)),
     };
-    let size = outlook.bytes.map(|_| format!(" ({})", bytes(moving.moved)));
+    let size = impact.bytes.map(|_| format!(" ({})", bytes(moving.moved)));
     replicas + &size.unwrap_or_default()
 }
 
 /// How long moves take, and from what that is estimated.
-fn duration(outlook: &Outlook, moving: &Moving) -> String {
+fn duration(impact: &RegionImpact, moving: &Moving) -> String {
     let Some((least, most)) = moving.seconds else { return String::new() };
     let (slow, fast) = moving.speed;
-    let (_, more) = driver(outlook.engine).empty_move_duration();
+    let (_, more) = driver(impact.engine).empty_move_duration();
     format!(
         " This takes {} (estimate: {} a second, and up to {} more for each replica).",
         between(&span(least), &span(most)),
@@ -191,8 +196,8 @@ fn between(least: &str, most: &str) -> String {
 }
 
 /// What could be moved by hand, how good the moves are, and what stands in the way of better ones.
-fn reckoned(text: &mut String, outlook: &Outlook, moving: &Moving, evens_out: bool) {
-    let is_left = !outlook.leaving.is_empty();
+fn reckoned(text: &mut String, impact: &RegionImpact, moving: &Moving, evens_out: bool) {
+    let is_left = !impact.leaving.is_empty();
     if let Some(hindrance) = &moving.hindrance {
         say(text, hindrance, "  ", "  ");
     }
@@ -200,11 +205,11 @@ fn reckoned(text: &mut String, outlook: &Outlook, moving: &Moving, evens_out: bo
         return;
     }
     if !evens_out && !is_left {
-        let (moved, time) = (moved(outlook, moving), duration(outlook, moving));
+        let (moved, time) = (moved(impact, moving), duration(impact, moving));
         let line = format!("To even them out at once, {moved} would have to move.{time}");
         say(text, &line, "  ", "  ");
     }
-    let count_of = |number: u64| match outlook.bytes {
+    let count_of = |number: u64| match impact.bytes {
         Some(_) => bytes(number),
         None => format!("{} replicas", grouped(number)),
     };
