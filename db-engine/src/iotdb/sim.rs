@@ -7,6 +7,7 @@
 
 mod arrivals;
 mod member;
+mod nodes;
 mod migration;
 mod process;
 mod refusals;
@@ -56,7 +57,7 @@ pub struct IotdbSim {
     founding: Founding,
     /// One counter for both kinds; ids are never given twice.
     next_id: i64,
-    nodes: BTreeMap<i64, Node>,
+    nodes: nodes::Nodes,
     /// Processes that run and have not been let in yet, in order of arrival, which is the order ids are given in.
     newcomers: Vec<Starting>,
     databases: Vec<String>,
@@ -88,7 +89,7 @@ impl IotdbSim {
         Self {
             founding,
             next_id: 0,
-            nodes: BTreeMap::new(),
+            nodes: nodes::Nodes::default(),
             newcomers: Vec::new(),
             databases: Vec::new(),
             regions: Regions::default(),
@@ -107,7 +108,7 @@ impl IotdbSim {
         self.founding.cluster_id.clone_from(&seen.cluster_id);
         let highest = seen.members.values().map(|member| member.id).max().unwrap_or(-1);
         self.next_id = self.next_id.max(highest + 1);
-        for (_, mut node) in std::mem::take(&mut self.nodes) {
+        for (_, mut node) in BTreeMap::from(std::mem::take(&mut self.nodes)) {
             let member = seen.members.get(&node.address);
             if member.is_some_and(|member| member.state == MemberState::Leaving) {
                 node.leaving_ms = Some(now_ms);
@@ -150,8 +151,7 @@ impl IotdbSim {
 
     /// Whether somebody leaves or ends, or a region moves, which only time brings to its end.
     pub fn has_work_under_way(&self) -> bool {
-        let leaves = |node: &Node| node.leaving_ms.is_some();
-        !self.ending.is_empty() || self.has_migrations() || self.nodes.values().any(leaves)
+        !self.ending.is_empty() || self.has_migrations() || self.nodes.leaving().next().is_some()
     }
 
     /// The hosts, by their own names, of those who leave or end.
@@ -166,18 +166,16 @@ impl IotdbSim {
         self.apart.iter_mut().for_each(|it| it.finish_due(now_ms));
         self.end_migrations(now_ms);
         let failed = |node: &Node| node.fails_ms.is_some_and(|at| now_ms >= at);
-        let stay = self.ids_of(failed);
+        let stay = self.leaving_ids(failed);
         self.keep(&stay);
-        for node in self.nodes.values_mut().filter(|node| failed(node)) {
-            (node.leaving_ms, node.fails_ms) = (None, None);
-        }
-        self.copy_off(&self.ids_of(|node| node.is_copied(now_ms)));
-        let gone = self.ids_of(|node| node.has_left(now_ms));
+        self.nodes.change(stay, |node| (node.leaving_ms, node.fails_ms) = (None, None));
+        self.copy_off(&self.leaving_ids(|node| node.is_copied(now_ms)));
+        let gone = self.leaving_ids(|node| node.has_left(now_ms));
         if gone.is_empty() {
             return;
         }
         self.hand_over(&gone);
-        for node in gone.iter().filter_map(|id| self.nodes.remove(id)) {
+        for node in gone.iter().filter_map(|id| self.nodes.remove(*id)) {
             match node.left_ms().filter(|_| node.up) {
                 Some(left) => {
                     self.ending.insert(node.address, left + END_MS);
@@ -190,15 +188,15 @@ impl IotdbSim {
         self.let_in(now_ms);
     }
 
-    /// The ids of some nodes, in ascending order.
-    fn ids_of(&self, are: impl Fn(&Node) -> bool) -> Vec<i64> {
-        self.nodes.iter().filter(|(_, node)| are(node)).map(|(id, _)| *id).collect()
+    /// The ids of some of the nodes that were told to leave, in ascending order.
+    fn leaving_ids(&self, are: impl Fn(&Node) -> bool) -> Vec<i64> {
+        self.nodes.leaving().filter(|(_, node)| are(node)).map(|(id, _)| id).collect()
     }
 
     /// Whether the process at this address has opened the port its readiness is asked at: a ConfigNode its internal one,
     /// which it does once the ConfigNodes have a leader and it is one of them, a DataNode the one for clients.
     pub fn is_open(&self, address: &str, now_ms: u64) -> bool {
-        self.at(address).is_some_and(|(id, node)| match node.kind {
+        self.nodes.at(address).is_some_and(|(id, node)| match node.kind {
             MemberKind::ConfigNode => node.runs() && !node.has_left(now_ms),
             MemberKind::DataNode => node.takes_clients(id, now_ms),
         })
@@ -207,15 +205,11 @@ impl IotdbSim {
     /// Whether the DataNode at this address answers statements over REST: some time after it takes clients.
     pub fn serves(&self, address: &str, now_ms: u64) -> bool {
         let before = now_ms.saturating_sub(REST_MS);
-        self.at(address).is_some_and(|(id, node)| {
+        self.nodes.at(address).is_some_and(|(id, node)| {
             node.kind == MemberKind::DataNode
                 && node.takes_clients(id, now_ms)
                 && node.takes_clients(id, before)
         })
-    }
-
-    fn at(&self, address: &str) -> Option<(i64, &Node)> {
-        self.nodes.iter().find(|(_, node)| node.address == address).map(|(id, node)| (*id, node))
     }
 
     /// What the DataNode at `asked` answers; `None` if nobody listens there.
@@ -314,12 +308,11 @@ impl IotdbSim {
     /// `SET SYSTEM TO READONLY` or `RUNNING`: of all DataNodes, or `ON LOCAL` of the one that is asked.
     fn set_status(&mut self, asked: &str, upper: &str) -> Answer {
         let (is_read_only, is_local) = (upper.contains("READONLY"), upper.ends_with(" ON LOCAL"));
-        let is_data = |node: &&mut Node| node.kind == MemberKind::DataNode;
-        for node in self.nodes.values_mut().filter(is_data) {
-            if !is_local || node.address == asked {
-                node.is_read_only = is_read_only;
-            }
-        }
+        let meant = self.nodes.iter().filter(|(_, node)| {
+            node.kind == MemberKind::DataNode && (!is_local || node.address == asked)
+        });
+        let ids: Vec<i64> = meant.map(|(id, _)| *id).collect();
+        self.nodes.change(ids, |node| node.is_read_only = is_read_only);
         Answer::Accepted
     }
 
@@ -351,15 +344,10 @@ impl IotdbSim {
         &self.configured
     }
 
-    fn config_nodes(&self) -> impl Iterator<Item = (i64, &Node)> {
-        let all = self.nodes.iter().map(|(&id, node)| (id, node));
-        all.filter(|(_, node)| node.kind == MemberKind::ConfigNode)
-    }
-
     /// Whether more than half of the registered ConfigNodes run.
     fn has_quorum(&self) -> bool {
-        let up = self.config_nodes().filter(|(_, node)| node.up).count();
-        up * 2 > self.config_nodes().count()
+        let up = self.nodes.config_nodes().filter(|(_, node)| node.up).count();
+        up * 2 > self.nodes.config_nodes().count()
     }
 }
 

@@ -13,14 +13,17 @@ impl IotdbSim {
         if self.ending.contains_key(&process.address) {
             return;
         }
-        if let Some(node) = self.nodes.values_mut().find(|node| node.is(process)) {
-            if !node.up {
-                (node.up, node.waits, node.turned_ms) = (true, true, now_ms);
-                node.is_read_only = process.is_read_only;
-            }
-            if node.data.is_empty() {
-                node.data.clone_from(&process.data);
-            }
+        if let Some((id, _)) = self.nodes.at(&process.address).filter(|(_, node)| node.is(process))
+        {
+            self.nodes.change([id], |node| {
+                if !node.up {
+                    (node.up, node.waits, node.turned_ms) = (true, true, now_ms);
+                    node.is_read_only = process.is_read_only;
+                }
+                if node.data.is_empty() {
+                    node.data.clone_from(&process.data);
+                }
+            });
             self.newcomers.retain(|it| it.address != process.address);
         } else if let Some(apart) = self.apart.as_mut().filter(|it| it.has(process)) {
             apart.member_up(process, now_ms);
@@ -34,9 +37,9 @@ impl IotdbSim {
     /// Has those go on who waited for somebody else.
     pub(super) fn let_in(&mut self, now_ms: u64) {
         if self.has_quorum() {
-            for node in self.nodes.values_mut().filter(|node| node.waits) {
-                (node.waits, node.turned_ms) = (false, now_ms);
-            }
+            self.nodes.change(self.nodes.waiting(), |node| {
+                (node.waits, node.turned_ms) = (false, now_ms)
+            });
         }
         self.look_for_takers(now_ms);
         self.take_up(now_ms);
@@ -74,9 +77,9 @@ impl IotdbSim {
         self.finish_due(now_ms);
         self.ending.remove(address);
         self.newcomers.retain(|newcomer| newcomer.address != address);
-        for node in self.nodes.values_mut().filter(|node| node.address == address && node.up) {
-            (node.up, node.waits, node.turned_ms) = (false, false, now_ms);
-        }
+        let running = self.nodes.at(address).filter(|(_, node)| node.up).map(|(id, _)| id);
+        self.nodes
+            .change(running, |node| (node.up, node.waits, node.turned_ms) = (false, false, now_ms));
         self.apart.iter_mut().for_each(|it| it.member_down(address, now_ms));
         self.look_for_takers(now_ms);
     }
@@ -105,8 +108,8 @@ impl IotdbSim {
         let seed = self.seed(newcomer);
         let is_new = !self.stale.contains(&newcomer.data);
         let founds = newcomer.kind == MemberKind::ConfigNode && newcomer.address == seed;
-        let beside = self.apart.as_ref().is_some_and(|it| it.of(seed).at(seed).is_some());
-        let runs_here = self.at(seed).is_some_and(|(_, node)| node.up);
+        let beside = self.apart.as_ref().is_some_and(|it| it.of(seed).nodes.at(seed).is_some());
+        let runs_here = self.nodes.at(seed).is_some_and(|(_, node)| node.up);
         is_new && !self.nodes.is_empty() && (founds || beside && !runs_here)
     }
 
@@ -115,10 +118,10 @@ impl IotdbSim {
         if self.nodes.is_empty() {
             return newcomer.kind == MemberKind::ConfigNode && newcomer.address == seed;
         }
-        let mut config_nodes = self.config_nodes();
+        let mut config_nodes = self.nodes.config_nodes();
         self.has_quorum()
             && config_nodes.any(|(_, node)| node.runs() && node.address == seed)
-            && self.at(&newcomer.address).is_none()
+            && self.nodes.at(&newcomer.address).is_none()
             && !self.stale.contains(&newcomer.data)
     }
 }

@@ -38,7 +38,7 @@ impl IotdbSim {
         };
         Some(match since {
             Ok(since) => {
-                self.nodes.get_mut(&id).into_iter().for_each(|it| it.leaving_ms = Some(since));
+                self.nodes.change([id], |it| it.leaving_ms = Some(since));
                 Answer::Accepted
             }
             Err(refusal) => refusal,
@@ -76,7 +76,7 @@ impl IotdbSim {
     /// From when on a ConfigNode leaves: at once, but for the one that leads.
     fn config_node_goes(&self, id: i64, now_ms: u64) -> Result<u64, Answer> {
         let running = |(id, node): &(i64, &Node)| status(*id, node, now_ms) == RUNNING;
-        let count = self.config_nodes().filter(running).count();
+        let count = self.nodes.config_nodes().filter(running).count();
         match count {
             // Not recorded: `checkConfigNodeBeforeRemove` of `NodeManager`.
             0 | 1 => Err(refused(
@@ -87,7 +87,7 @@ impl IotdbSim {
             )),
             _ if self.leader(now_ms) != Some(id) => Ok(now_ms),
             // Recorded of the leader of three of which one was to leave already.
-            _ if self.config_nodes().any(|(_, node)| node.leaving_ms.is_some()) => {
+            _ if self.nodes.config_nodes().any(|(_, node)| node.leaving_ms.is_some()) => {
                 Err(leader_stays())
             }
             _ => Ok(now_ms + NEW_LEADER_MS),
@@ -96,7 +96,8 @@ impl IotdbSim {
 
     /// The eldest ConfigNode seen running leads; the real group elects any one.
     pub(super) fn leader(&self, now_ms: u64) -> Option<i64> {
-        let leader = self.config_nodes().find(|(id, node)| status(*id, node, now_ms) == RUNNING);
+        let leader =
+            self.nodes.config_nodes().find(|(id, node)| status(*id, node, now_ms) == RUNNING);
         leader.map(|(id, _)| id)
     }
 
@@ -113,16 +114,19 @@ impl IotdbSim {
     /// Notes for those who leave whether somebody can take their regions. Once nobody could, the removal fails, without a
     /// word: it goes on until somebody can again, and then the member runs as before. Recorded.
     pub(super) fn look_for_takers(&mut self, now_ms: u64) {
-        let leaving = self.nodes.iter().filter(|(_, node)| node.leaving_ms.is_some());
-        let leaving: Vec<(i64, bool)> =
-            leaving.map(|(id, _)| (*id, self.regions.can_go(*id, &self.takers()))).collect();
+        let leaving: Vec<(i64, bool)> = self
+            .nodes
+            .leaving()
+            .map(|(id, _)| (id, self.regions.can_go(id, &self.takers())))
+            .collect();
         for (id, can_go) in leaving {
-            let Some(node) = self.nodes.get_mut(&id) else { continue };
-            node.fails_ms = match (can_go, node.fails_ms) {
-                (false, _) => Some(u64::MAX),
-                (true, Some(u64::MAX)) => Some(now_ms + GIVEN_UP_MS),
-                (true, fails_ms) => fails_ms,
-            };
+            self.nodes.change([id], |node| {
+                node.fails_ms = match (can_go, node.fails_ms) {
+                    (false, _) => Some(u64::MAX),
+                    (true, Some(u64::MAX)) => Some(now_ms + GIVEN_UP_MS),
+                    (true, fails_ms) => fails_ms,
+                };
+            });
         }
     }
 

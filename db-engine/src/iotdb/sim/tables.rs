@@ -155,7 +155,7 @@ fn config_nodes(sim: &IotdbSim, now_ms: u64) -> Vec<Row> {
             json!(if Some(id) == leader { "Leader" } else { "Follower" }),
         ]
     };
-    sim.config_nodes().map(row).collect()
+    sim.nodes.config_nodes().map(row).collect()
 }
 
 fn all_regions(sim: &IotdbSim, now_ms: u64) -> Vec<Row> {

@@ -1,5 +1,6 @@
 //! The tables a simulated cluster answers: SQL gives each value as text, as the wire does, and `node status` numbers and flags.
 
+use std::collections::BTreeMap;
 use std::iter;
 
 use serde_json::{Value, json};
@@ -82,10 +83,9 @@ fn nodes(sim: &KaiwudbSim) -> Vec<Vec<Value>> {
 }
 
 pub(super) fn settings(sim: &KaiwudbSim) -> Vec<Vec<Value>> {
-    let first: Vec<&str> = sim.first_settings().map(|(name, _)| name).collect();
-    let others = sim.settings.keys().map(String::as_str).filter(|name| !first.contains(name));
-    let row = |name| vec![json!(name), json!(sim.setting(name))];
-    first.iter().copied().chain(others).map(row).collect()
+    let mut all: BTreeMap<&str, &str> = sim.first_settings().collect();
+    all.extend(sim.settings.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    all.into_iter().map(|(name, value)| vec![name.into(), value.into()]).collect()
 }
 
 pub(super) fn zones(sim: &KaiwudbSim) -> Vec<Vec<Value>> {
