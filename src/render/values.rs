@@ -1,7 +1,8 @@
 //! One field's change as lines: short values side by side, long ones word by word.
 
 use serde_json::Value;
-use similar::{ChangeTag, TextDiff};
+use similar::algorithms::{Capture, Compact, Replace, myers};
+use similar::{ChangeTag, DiffableStr as _};
 
 use super::paint::Paint;
 use super::text::{NAME_MAX, SHOWN_MAX, WIDTH, brief, fold, harmless};
@@ -82,9 +83,13 @@ fn word_by_word(before: &str, after: &str, indent: &str) -> Vec<String> {
 
 /// Two long texts as one, by what stays, goes and comes.
 pub(super) fn runs(before: &str, after: &str) -> Vec<(ChangeTag, String)> {
-    let diff = TextDiff::from_words(before, after);
+    // `TextDiff` would compile all algorithms of the crate into this one, which is a fifteenth of its code.
+    let (old, new) = (before.tokenize_words(), after.tokenize_words());
+    let mut found = Compact::new(Replace::new(Capture::new()), &old, &new);
+    let Ok(()) = myers::diff(&mut found, &old, 0..old.len(), &new, 0..new.len());
+    let operations = found.into_inner().into_inner().into_ops();
     let mut runs: Vec<(ChangeTag, String)> = Vec::new();
-    for change in diff.iter_all_changes() {
+    for change in operations.iter().flat_map(|operation| operation.iter_changes(&old, &new)) {
         match runs.last_mut() {
             Some((tag, run)) if *tag == change.tag() => run.push_str(change.value()),
             _ => runs.push((change.tag(), change.value().to_owned())),
