@@ -12,6 +12,9 @@ use crate::plan::FieldChange;
 use crate::stack::Stack;
 use crate::wording::count;
 
+const CONTAINER: &str = ".containers[name=";
+const VARIABLE: &str = ".env[name=";
+
 /// Parts of a pool's fields, and what the stack calls them. Lower-case variables are settings;
 /// what stands in others follows from the resources.
 const TOPICS: [(&str, &str); 18] = [
@@ -20,10 +23,10 @@ const TOPICS: [(&str, &str); 18] = [
     (".spec.resources.requests.storage", "a different storage size"),
     (".volumeClaimTemplates", "different storage"),
     (".secretKeyRef", "a different login"),
-    (".containers[name=", "different resources"),
+    (CONTAINER, "different resources"),
     (".imagePullSecrets", "a different login to the registry"),
     (".image", "a different image"),
-    (".env[name=", "different settings"),
+    (VARIABLE, "different settings"),
     (".nodeSelector", "different node placement"),
     (".tolerations", "different node placement"),
     (".priorityClassName", "a different priority class"),
@@ -125,14 +128,14 @@ fn of_pool(pool: &str, field: &FieldChange) -> Option<String> {
         let has = count(usize::try_from(has).unwrap_or(usize::MAX), "member");
         return Some(format!("pool `{pool}` has {has} and the stack asks for {wants}"));
     }
-    let says = |part: &str, topic: &str| match topic {
-        "different resources" => path.contains(part) && path.contains(".resources."),
-        "different settings" => {
+    let says = |part: &str| match part {
+        CONTAINER => path.contains(part) && path.contains(".resources."),
+        VARIABLE => {
             let name = path.split(part).nth(1).unwrap_or_default();
             name.starts_with(|first: char| first.is_ascii_lowercase())
         }
         _ => path.contains(part),
     };
-    let topic = TOPICS.iter().find(|(part, topic)| says(part, topic));
+    let topic = TOPICS.iter().find(|(part, _)| says(part));
     topic.map(|(_, topic)| format!("the stack sets {topic} for pool `{pool}`"))
 }
