@@ -75,7 +75,14 @@ fn whole(members: u32) -> (usize, u32) {
         let plan = planned(&world, &stack).await;
         let seen = forecast::sight(&world, &stack).await.expect("a look");
         let (purpose, plan) = (Purpose::Apply, &plan);
-        let play = Play { stack: &stack, purpose, consents: &[], plan, is_quick: false };
+        let play = Play {
+            stack: &stack,
+            purpose,
+            consents: &[],
+            plan,
+            is_quick: false,
+            is_exhaustive: true,
+        };
         forecast::rehearse(&seen, &play).await.expect("a copy like the world")
     });
     assert!(forecast.is_sound(), "{:?}", forecast.wrong);
@@ -85,7 +92,14 @@ fn whole(members: u32) -> (usize, u32) {
 /// As `rehearse --quick` does it: once in peace, and once with a crash after each action.
 async fn rehearsed(world: &Sandbox, stack: &Stack, plan: &Plan) {
     let seen = forecast::sight(world, stack).await.expect("a look");
-    let play = Play { stack, purpose: Purpose::Apply, consents: &[], plan, is_quick: true };
+    let play = Play {
+        stack,
+        purpose: Purpose::Apply,
+        consents: &[],
+        plan,
+        is_quick: true,
+        is_exhaustive: true,
+    };
     let forecast = forecast::rehearse(&seen, &play).await.expect("a copy like the world");
     assert!(forecast.is_sound(), "{:?}", forecast.wrong);
 }

@@ -14,18 +14,16 @@ pub mod leaving;
 mod patience;
 pub mod pods;
 pub mod record;
+mod running;
 mod stall;
 pub mod step;
 pub mod tally;
 pub mod wait;
 mod waiting;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 
 use crate::object::Kind;
 use crate::observed::Scope;
@@ -38,11 +36,9 @@ use expect::Change;
 use hold::{LockGuard, LockRequest, News, NotHeld};
 use identity::Identities;
 use patience::SECOND_LOOK;
+use running::Running;
 use step::{End, Held, LOOK_AGAIN};
-
-/// Steps that run at the same time, at most: their effects go one by one, they look and wait side by
-/// side. The API server answers no faster beyond it (measured), and a person cannot follow more.
-const STEPS_AT_ONCE_MAX: usize = 16;
+use tally::Restarts;
 
 /// How an apply ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -88,6 +84,7 @@ impl Outcome {
 struct Run<'a> {
     world: &'a dyn World,
     plan: &'a Plan,
+    restarts: Restarts<'a>,
     stop: &'a AtomicBool,
     tell: RefCell<&'a mut dyn FnMut(&Event)>,
 }
@@ -103,7 +100,8 @@ pub async fn run(
     mut tell: impl FnMut(&Event),
     mut hear: impl FnMut(&News),
 ) -> Outcome {
-    let run = Run { world, plan, stop, tell: RefCell::new(&mut tell) };
+    let run =
+        Run { world, plan, restarts: Restarts::of(plan), stop, tell: RefCell::new(&mut tell) };
     run.whole(claim, &mut hear).await
 }
 
@@ -176,7 +174,7 @@ impl Run<'_> {
     async fn make_namespace(&self, outcome: &mut Outcome) {
         let namespace = self.plan.steps.iter().find(|(_, step)| makes_namespace(&step.action));
         if let Some((id, _)) = namespace {
-            let end = self.step(id, None).await;
+            let end = self.step(id, None, &Cell::default()).await;
             outcome.note(end);
         }
     }
@@ -203,7 +201,7 @@ impl Run<'_> {
             outcome.record = Some(end);
             return false;
         }
-        let identities = Identities::of(self.world, self.plan, hold, record);
+        let identities = Identities::of(self.world, self.plan, hold, self.stop, record);
         self.steps((hold, &identities), outcome).await;
         let lost = outcome.ended.values().any(|end| matches!(end, End::Lost(_)));
         !lost && record::settle(self.world, self.plan, (hold, &identities), outcome).await
@@ -215,16 +213,19 @@ impl Run<'_> {
             schedule.start(done);
             schedule.finish(done);
         }
-        let mut running = FuturesUnordered::new();
+        let mut running = Running::default();
         loop {
             let halted = !outcome.ended.is_empty() || self.stop.load(Ordering::Relaxed);
             while !halted
-                && running.len() < STEPS_AT_ONCE_MAX
+                && running.has_room()
                 && let Some(id) = schedule.start_next()
             {
-                running.push(self.step(id, Some(held)));
+                running.start(move |waits| async move { self.step(id, Some(held), &waits).await });
             }
-            let Some((id, end)) = running.next().await else { break };
+            if running.is_empty() {
+                break;
+            }
+            let Some((id, end)) = running.next().await else { continue };
             outcome.note((id.clone(), end));
             if outcome.done.contains(&id) {
                 schedule.finish(&id);
@@ -232,9 +233,15 @@ impl Run<'_> {
         }
     }
 
-    async fn step(&self, id: &StepId, held: Option<Held<'_>>) -> (StepId, End) {
-        let course = step::Course { world: self.world, plan: self.plan, stop: self.stop, held };
-        (id.clone(), step::run(&course, id, &self.tell).await)
+    /// Runs one step, and sets `waits` once the step has to wait.
+    async fn step(&self, id: &StepId, held: Option<Held<'_>>, waits: &Cell<bool>) -> (StepId, End) {
+        let Self { world, plan, stop, .. } = *self;
+        let course = step::Course { world, plan, restarts: &self.restarts, stop, held };
+        let tell = |event: &Event| {
+            waits.set(matches!(event.what, What::Waiting { .. }));
+            (self.tell.borrow_mut())(event);
+        };
+        (id.clone(), step::run(&course, id, &tell).await)
     }
 }
 

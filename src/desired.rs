@@ -32,6 +32,10 @@ use crate::stack::{Cluster, Pool, Reclaim, Stack};
 pub struct Desired {
     /// Objects to be there, by name.
     pub objects: BTreeMap<ObjectKey, DesiredObject>,
+    /// The class and the volumes among them, by tier.
+    pub tiers: BTreeMap<String, BTreeSet<ObjectKey>>,
+    /// The clusters that have volumes from each tier.
+    pub tier_users: BTreeMap<String, BTreeSet<String>>,
     /// Clusters by name.
     pub clusters: BTreeMap<String, DesiredCluster>,
     /// StorageClasses that must exist already, with the reclaim policy the stack counts on and
@@ -89,10 +93,25 @@ pub struct DesiredPool {
 impl Desired {
     /// The pool a StatefulSet stands for, its cluster and that one's name.
     pub fn pool_of(&self, set: &ObjectKey) -> Option<(&str, &DesiredCluster, &DesiredPool)> {
-        self.clusters.iter().find_map(|(name, cluster)| {
+        set.possible_clusters().find_map(|name| {
+            let (name, cluster) = self.clusters.get_key_value(name)?;
             let pool = cluster.pools.iter().find(|pool| pool.set == *set)?;
             Some((name.as_str(), cluster, pool))
         })
+    }
+
+    /// The volumes of a local tier.
+    pub fn volumes_of<'a>(
+        &'a self,
+        tier: &str,
+    ) -> impl Iterator<Item = (&'a ObjectKey, &'a DesiredObject)> + use<'a> {
+        let volumes = self
+            .tiers
+            .get(tier)
+            .into_iter()
+            .flatten()
+            .filter(|key| key.kind == Kind::PersistentVolume);
+        volumes.filter_map(|key| self.objects.get_key_value(key))
     }
 
     /// Whether a StatefulSet is that of the pool whose first member founds its cluster.
@@ -150,21 +169,29 @@ pub fn lower(stack: &Stack, observed: &Observed) -> Desired {
     let mut objects = BTreeMap::new();
     objects.insert(ObjectKey::global(Kind::Namespace, &stack.namespace), namespace(stack));
     let mut foreign_classes = BTreeMap::new();
+    let mut tiers: BTreeMap<String, BTreeSet<ObjectKey>> = BTreeMap::new();
     for tier in stack.storage.values() {
-        objects.extend(storage::objects(stack, tier, observed));
+        for (key, object) in storage::objects(stack, tier, observed) {
+            tiers.entry(tier.name.clone()).or_default().insert(key.clone());
+            objects.insert(key, object);
+        }
         foreign_classes.extend(storage::foreign_class(tier));
     }
     let mut clusters = BTreeMap::new();
+    let mut tier_users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for cluster in stack.clusters.values() {
         objects.extend(services::objects(stack, cluster));
         objects.extend(certificates::object(stack, observed, cluster));
         for pool in cluster.pools.values() {
             let (key, set) = stateful_set::object(stack, observed, cluster, pool);
             objects.insert(key, set);
+            for (_, storage) in pool.storage() {
+                tier_users.entry(storage.tier.clone()).or_default().insert(cluster.name.clone());
+            }
         }
-        clusters.insert(cluster.name.clone(), desired_cluster(stack, cluster, &objects));
+        clusters.insert(cluster.name.clone(), desired_cluster(stack, cluster, &tiers));
     }
-    Desired { objects, clusters, foreign_classes, deferred }
+    Desired { objects, tiers, tier_users, clusters, foreign_classes, deferred }
 }
 
 /// The stack with the members its pools keep for now, and how many it asks for where that is less.
@@ -198,12 +225,12 @@ fn namespace(stack: &Stack) -> DesiredObject {
 fn desired_cluster(
     stack: &Stack,
     cluster: &Cluster,
-    objects: &BTreeMap<ObjectKey, DesiredObject>,
+    tiers: &BTreeMap<String, BTreeSet<ObjectKey>>,
 ) -> DesiredCluster {
     let mut pools: Vec<&Pool> = cluster.pools.values().collect();
     pools.sort_by_key(|pool| (pool.role != Role::Control, pool.name.clone()));
     DesiredCluster {
-        pools: pools.into_iter().map(|pool| desired_pool(stack, cluster, pool, objects)).collect(),
+        pools: pools.into_iter().map(|pool| desired_pool(stack, cluster, pool, tiers)).collect(),
         database: members::database(stack, cluster),
         protect: cluster.protect,
     }
@@ -213,14 +240,12 @@ fn desired_pool(
     stack: &Stack,
     cluster: &Cluster,
     pool: &Pool,
-    objects: &BTreeMap<ObjectKey, DesiredObject>,
+    tiers: &BTreeMap<String, BTreeSet<ObjectKey>>,
 ) -> DesiredPool {
     let name = Stack::pool_name(&cluster.name, &pool.name);
-    let volumes_and_class = objects.iter().filter(|(key, object)| {
-        matches!(key.kind, Kind::StorageClass | Kind::PersistentVolume)
-            && labels::tier_of(&object.manifest).is_some_and(|tier| pool.volumes_from(tier) > 0)
-    });
-    let mut needs: Vec<ObjectKey> = volumes_and_class.map(|(key, _)| key.clone()).collect();
+    let used = pool.storage().filter_map(|(_, storage)| tiers.get(&storage.tier));
+    let volumes_and_class: BTreeSet<&ObjectKey> = used.flatten().collect();
+    let mut needs: Vec<ObjectKey> = volumes_and_class.into_iter().cloned().collect();
     needs.push(ObjectKey::within(Kind::Service, &stack.namespace, &name));
     needs.extend(certificates::key(stack, cluster));
     let workload = members::workload(stack, cluster, pool);

@@ -15,6 +15,7 @@ mod database;
 mod errors;
 mod exec;
 mod identify;
+mod informer;
 mod kubeconfig;
 mod listing;
 mod local_port;
@@ -25,6 +26,8 @@ mod perform;
 mod port_forward;
 mod preview;
 mod proxy;
+mod reads;
+mod reasons;
 mod record;
 mod request;
 mod review;
@@ -56,8 +59,8 @@ use crate::observed::{DatabaseScope, Observed, Scope, Version};
 use crate::plan::step::Action;
 use crate::world::{Draft, Refused, Right, Rights, Tried, Unseen, World};
 use connect::Choice;
+use look::Looks;
 use request::Link;
-use watch::Watches;
 
 /// A Kubernetes reached by a kubeconfig. Needs a tokio runtime with I/O and time once it is used.
 pub struct Live {
@@ -67,7 +70,7 @@ pub struct Live {
     choice: OnceCell<Result<Choice, Unseen>>,
     /// Or why there is none: whoever answered a credential program in vain is not asked again.
     link: AsyncOnceCell<Result<Arc<Link>, Unseen>>,
-    watches: Watches,
+    looks: Looks,
 }
 
 impl Live {
@@ -79,7 +82,7 @@ impl Live {
             opened: Instant::now(),
             choice: OnceCell::new(),
             link: AsyncOnceCell::new(),
-            watches: Watches::default(),
+            looks: Looks::default(),
         }
     }
 
@@ -126,7 +129,7 @@ impl World for Live {
     }
 
     async fn look(&self, scope: &Scope) -> Result<Observed, Unseen> {
-        look::look(self.link().await?, &self.watches, scope).await
+        self.looks.look(self.link().await?, scope).await
     }
 
     async fn preview(&self, draft: &Draft) -> Result<Tried, Unseen> {
@@ -171,7 +174,7 @@ impl World for Live {
 
     async fn wait_for_change(&self, scope: &Scope, at_most: Duration) {
         let link = self.link().await.ok();
-        self.watches.wait_for_change(link, scope, at_most).await;
+        self.looks.watches.wait_for_change(link.map(Arc::as_ref), scope, at_most).await;
     }
 
     fn hindrance(&self) -> Option<String> {

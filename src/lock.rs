@@ -32,6 +32,8 @@ pub const REQUEST: Duration = Duration::from_secs(30);
 const PURPOSE: &str = "tsinfra.dev/purpose";
 /// Annotation: the steps that are begun and not done, a JSON list; each is written before its effect.
 const BEGUN: &str = "tsinfra.dev/begun";
+/// Annotation: how many more are begun than that list names.
+const MORE_BEGUN: &str = "tsinfra.dev/more-begun";
 
 /// Who holds a stack.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +50,8 @@ pub struct Lock {
     pub epoch: i64,
     /// Steps begun and not seen to be done: after a crash these may be half done.
     pub begun: BTreeSet<String>,
+    /// How many more there are of such steps.
+    pub more_begun: usize,
 }
 
 impl Lock {
@@ -61,6 +65,9 @@ impl Lock {
         let mut lease = free(namespace, stack, self.epoch);
         let begun = json!(self.begun).to_string();
         lease["metadata"]["annotations"] = json!({ PURPOSE: self.purpose, BEGUN: begun });
+        if self.more_begun > 0 {
+            lease["metadata"]["annotations"][MORE_BEGUN] = json!(self.more_begun.to_string());
+        }
         lease["spec"]["holderIdentity"] = json!(self.holder);
         lease["spec"]["leaseDurationSeconds"] = json!(TERM.as_secs());
         lease["spec"]["acquireTime"] = json!(self.acquired);
@@ -80,6 +87,7 @@ impl Lock {
             renewed: text("/spec/renewTime"),
             epoch: epoch(lease),
             begun: serde_json::from_str(&annotation(BEGUN)).unwrap_or_default(),
+            more_begun: annotation(MORE_BEGUN).parse().unwrap_or(0),
         })
     }
 }

@@ -2,6 +2,10 @@
 
 use std::process::ExitCode;
 
+/// Manifests are trees of small values, and the system's allocator spends a quarter of a large plan's time on those.
+#[global_allocator]
+static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     tsinfra::cli::main()
 }

@@ -74,6 +74,9 @@ pub const ANNOTATION_PURGE_WITH: &str = "tsinfra.dev/condemned-with";
 /// pods without it have another form.
 pub const ANNOTATION_RESTARTED: &str = "kubectl.kubernetes.io/restartedAt";
 
+/// Kubernetes cuts a `generateName` to this length, so that five random characters fit behind.
+const GENERATE_NAME_MAX: usize = 58;
+
 /// The kinds tsinfra reads or writes, in the order they come to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
@@ -265,6 +268,38 @@ impl ObjectKey {
         Self { kind: Kind::Pod, name: format!("{}-{ordinal}", set.name), ..set.clone() }
     }
 
+    /// What the names of the pods of a StatefulSet or a Job begin with.
+    pub fn pod_prefix(&self) -> Self {
+        let mut name = format!("{}-", self.name);
+        if self.kind == Kind::Job {
+            name.truncate(name.floor_char_boundary(GENERATE_NAME_MAX));
+        }
+        Self { kind: Kind::Pod, namespace: self.namespace.clone(), name }
+    }
+
+    /// What the names of the claims of a StatefulSet begin with.
+    pub fn claim_prefixes(&self) -> [Self; Content::ALL.len()] {
+        Content::ALL.map(|content| Self {
+            kind: Kind::PersistentVolumeClaim,
+            namespace: self.namespace.clone(),
+            name: format!("{}-{}-", content.word(), self.name),
+        })
+    }
+
+    /// The names that the cluster of a StatefulSet may have: the set is called `CLUSTER-POOL`, and both names may have dashes.
+    pub fn possible_clusters(&self) -> impl Iterator<Item = &str> {
+        let before_dashes =
+            self.name.match_indices('-').filter_map(|(end, _)| self.name.get(..end));
+        before_dashes.filter(|name| !name.ends_with('-'))
+    }
+
+    /// Whether kind and namespace are those of `prefix`, and the name begins with its name.
+    pub fn starts_with(&self, prefix: &Self) -> bool {
+        self.kind == prefix.kind
+            && self.name.starts_with(&prefix.name)
+            && self.namespace == prefix.namespace
+    }
+
     /// The number at the end of its name, as members of a StatefulSet and their claims have one.
     pub fn ordinal(&self) -> Option<u32> {
         self.name.rsplit_once('-')?.1.parse().ok()
@@ -284,6 +319,23 @@ impl fmt::Display for ObjectKey {
             None => write!(f, "{}/{}", self.kind, self.name),
         }
     }
+}
+
+/// The entries of one kind, found without passing the others.
+pub fn of_kind<V>(
+    all: &BTreeMap<ObjectKey, V>,
+    kind: Kind,
+) -> impl Iterator<Item = (&ObjectKey, &V)> {
+    let first = ObjectKey { kind, namespace: None, name: String::new() };
+    all.range(first..).take_while(move |(key, _)| key.kind == kind)
+}
+
+/// The entries whose keys start with `prefix`, found without passing the others.
+pub fn with_prefix<V>(
+    all: &BTreeMap<ObjectKey, V>,
+    prefix: ObjectKey,
+) -> impl Iterator<Item = (&ObjectKey, &V)> {
+    all.range(&prefix..).take_while(move |(key, _)| key.starts_with(&prefix))
 }
 
 /// An annotation of an object, or of a pod's template.

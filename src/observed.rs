@@ -2,12 +2,13 @@
 
 mod member;
 mod memo;
+mod objects;
+mod scope;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use db_engine::engine::{Topology, Unfit};
 use db_engine::holdings::Holdings;
@@ -16,91 +17,23 @@ use serde_json::Value;
 
 pub use member::Member;
 use memo::Memo;
+pub use objects::Objects;
+pub use scope::{DatabaseScope, List, Scope};
 pub use version::Version;
 
 use crate::inventory::{Inventory, apply_set_id};
 use crate::object;
-use crate::object::{
-    ANNOTATION_MEMBER, Kind, LABEL_JOB, LABEL_PART_OF, LABEL_STACK, Labels, ObjectKey,
-};
-
-/// What to look at.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Scope {
-    /// Whole lists, each one request (or one a page).
-    pub lists: Vec<List>,
-    /// Single objects.
-    pub gets: Vec<ObjectKey>,
-    /// The namespace of which to read the warning events: why something takes long.
-    pub events_in: Option<String>,
-    /// Databases to ask.
-    pub databases: Vec<DatabaseScope>,
-    /// Databases to ask who holds which region replica, with what each has told of its members.
-    pub holdings: Vec<(DatabaseScope, Topology)>,
-    /// Databases whose Secret is to be judged before anybody logs in by it.
-    pub logins: Vec<DatabaseScope>,
-    /// The inventory to read: namespace and stack.
-    pub inventory: Option<(String, String)>,
-    /// Whether to look at all machines, as far as those may be listed.
-    pub machines: bool,
-}
-
-impl Scope {
-    /// Whether to look at the machines of pods that are not ready, too, as far as those may be listed.
-    pub fn has_pods(&self) -> bool {
-        self.events_in.is_some() || self.lists.iter().any(|list| list.kind == Kind::Pod)
-    }
-}
-
-/// All objects of a kind, in one namespace, with these labels (none: all).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct List {
-    /// What.
-    pub kind: Kind,
-    /// Where; `None` for kinds outside namespaces.
-    pub namespace: Option<String>,
-    /// Which.
-    pub labels: Labels,
-}
-
-/// How to reach one cluster's own view of itself.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DatabaseScope {
-    /// The cluster's name in the stack.
-    pub cluster: String,
-    /// Which database it is.
-    pub engine: EngineKind,
-    /// Where its pods are.
-    pub namespace: String,
-    /// Which pods may be asked.
-    pub labels: Labels,
-    /// The port they answer at.
-    pub port: u16,
-    /// Secret with `user` and `password`; absent: the engine's default.
-    pub credentials: Option<String>,
-    /// Secret with the certificates by which members let in their first user; absent: they have none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub certificates: Option<String>,
-    /// Where its members answer, if the stack says so; absent: a port is forwarded to one of the pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub url: Option<String>,
-}
-
-impl DatabaseScope {
-    /// Whether a pod answers at the port a database is asked at, by the ports it declares; one that declares none may.
-    pub fn answers(&self, pod: &Value) -> bool {
-        let containers = object::at(pod, "/spec/containers").and_then(Value::as_array);
-        let ports = containers.into_iter().flatten().filter_map(|it| it["ports"].as_array());
-        let mut ports = ports.flatten().peekable();
-        ports.peek().is_none() || ports.any(|port| port["containerPort"] == self.port)
-    }
-}
+use crate::object::{ANNOTATION_MEMBER, Kind, LABEL_JOB, LABEL_PART_OF, LABEL_STACK, ObjectKey};
 
 /// What was seen.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Observed {
     /// Every object that was asked for and is there.
-    pub objects: BTreeMap<ObjectKey, LiveObject>,
+    pub objects: Objects,
+    /// Whether the objects came from a cache. A cache may show a state from before the last write: that is good enough to go on
+    /// waiting, and for nothing else.
+    #[serde(skip)]
+    pub is_cached: bool,
     /// Where machines were not listed: those of pods that are not ready (`None`: it is not there).
     #[serde(skip)]
     pub doubtful: BTreeMap<ObjectKey, Option<LiveObject>>,
@@ -186,6 +119,18 @@ impl LiveObject {
     /// A label's value.
     pub fn label(&self, name: &str) -> Option<&str> {
         self.value.get("metadata")?.get("labels")?.get(name)?.as_str()
+    }
+
+    /// Whether it has all of these labels.
+    pub fn has_labels(&self, labels: &object::Labels) -> bool {
+        labels.iter().all(|(name, value)| self.label(name) == Some(value))
+    }
+
+    /// The claim that a volume says it is bound to, or set aside for.
+    pub fn claim_ref(&self) -> Option<ObjectKey> {
+        let (namespace, name) =
+            (self.text("/spec/claimRef/namespace")?, self.text("/spec/claimRef/name")?);
+        Some(ObjectKey::within(Kind::PersistentVolumeClaim, namespace, name))
     }
 
     /// An annotation's value.
@@ -356,10 +301,10 @@ impl Observed {
         };
         let is_whole = |set: &ObjectKey| {
             let is_new = |pod: &ObjectKey| {
-                let claims = self.of_kind(Kind::PersistentVolumeClaim);
-                let its =
-                    |claim: &ObjectKey| claim.is_claim_of(set) && claim.ordinal() == pod.ordinal();
-                let mut claims = claims.filter(|(claim, _)| its(claim)).peekable();
+                let mut claims = self
+                    .claims_of(set)
+                    .filter(|(claim, _)| claim.ordinal() == pod.ordinal())
+                    .peekable();
                 claims.peek().is_some()
                     && claims.all(|(_, claim)| claim.annotation(ANNOTATION_MEMBER).is_none())
             };
@@ -376,13 +321,32 @@ impl Observed {
 
     /// The pods of a StatefulSet, by their names: `<set>-N`; those of a Job, by their label.
     pub fn pods_of(&self, set: &ObjectKey) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {
-        self.of_kind(Kind::Pod).filter(move |(key, pod)| {
+        object::with_prefix(&self.objects, set.pod_prefix()).filter(move |(key, pod)| {
             if set.kind == Kind::Job {
-                return key.namespace == set.namespace && pod.label(LABEL_JOB) == Some(&set.name);
+                return pod.label(LABEL_JOB) == Some(&set.name);
             }
             let rest = key.name.strip_prefix(&set.name).and_then(|rest| rest.strip_prefix('-'));
-            key.namespace == set.namespace && rest.is_some_and(|rest| rest.parse::<u32>().is_ok())
+            rest.is_some_and(|rest| rest.parse::<u32>().is_ok())
         })
+    }
+
+    /// The StatefulSets that are labelled with the name of a cluster, of whichever stack.
+    pub fn sets_of<'a>(
+        &'a self,
+        cluster: &str,
+    ) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+        let all =
+            self.objects.of_cluster(cluster).take_while(|(key, _)| key.kind <= Kind::StatefulSet);
+        all.filter(|(key, _)| key.kind == Kind::StatefulSet)
+    }
+
+    /// The claims of a StatefulSet's members, by their names.
+    pub fn claims_of(&self, set: &ObjectKey) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {
+        let named = set
+            .claim_prefixes()
+            .into_iter()
+            .flat_map(|prefix| object::with_prefix(&self.objects, prefix));
+        named.filter(move |(key, _)| key.is_claim_of(set))
     }
 
     /// The warnings about an object, newest first; not those about an earlier one of its name.
@@ -424,6 +388,6 @@ impl Observed {
 
     /// The objects of one kind.
     pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {
-        self.objects.iter().filter(move |(key, _)| key.kind == kind)
+        object::of_kind(&self.objects, kind)
     }
 }

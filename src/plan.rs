@@ -264,6 +264,15 @@ impl Purpose {
 }
 
 impl Plan {
+    /// How the database of a cluster is reached.
+    pub fn database(&self, cluster: &str) -> Option<&DatabaseScope> {
+        // The planner lists databases by their clusters' names; a plan from a file may be in any order.
+        match self.databases.binary_search_by(|it| it.cluster.as_str().cmp(cluster)) {
+            Ok(place) => self.databases.get(place),
+            Err(_) => self.databases.iter().find(|it| it.cluster == cluster),
+        }
+    }
+
     /// The same, asked for in this way: all commands it names say so, too.
     #[must_use]
     pub fn called_by(mut self, called: Called) -> Self {

@@ -9,6 +9,7 @@
 mod conduct;
 pub mod fault;
 pub mod faulty;
+mod sample;
 pub mod forecast;
 pub mod matrix;
 mod memory;

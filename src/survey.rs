@@ -11,7 +11,7 @@ use futures_util::stream;
 
 use crate::desired::naming::{Naming, naming};
 use crate::desired::{self, Desired, members, scope};
-use crate::object::{Kind, ObjectKey};
+use crate::object::ObjectKey;
 use crate::observed::{DatabaseScope, DatabaseView, Observed, Scope};
 use crate::plan::graph::Circle;
 use crate::plan::selection::{Address, NotWhole, Selected, Selection, Unknown};
@@ -138,12 +138,7 @@ fn logins(survey: &Survey) -> Vec<DatabaseScope> {
     let Survey { stack, desired, observed, .. } = survey;
     let stores = |cluster: &str| {
         let pools = desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
-        let is_its = |claim: &ObjectKey, set: &ObjectKey| {
-            claim.namespace == set.namespace && claim.name.contains(&format!("-{}-", set.name))
-        };
-        let has_claim = |set: &ObjectKey| {
-            observed.of_kind(Kind::PersistentVolumeClaim).any(|(claim, _)| is_its(claim, set))
-        };
+        let has_claim = |set: &ObjectKey| observed.claims_of(set).next().is_some();
         observed.recorded_id(cluster).is_some()
             || pools
                 .into_iter()

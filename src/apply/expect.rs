@@ -76,8 +76,9 @@ pub async fn all(
 ) -> Result<(), (StepId, End)> {
     let steps: Vec<(&StepId, &Step)> =
         plan.steps.iter().filter(|(id, _)| !done.contains(id)).collect();
-    let gets = steps.iter().flat_map(|(_, step)| &step.expects);
-    let scope = Scope { gets: gets.map(|e| e.object().clone()).collect(), ..Scope::default() };
+    let expects = steps.iter().flat_map(|(_, step)| &step.expects);
+    let objects: BTreeSet<_> = expects.map(Expect::object).collect();
+    let scope = Scope { gets: objects.into_iter().cloned().collect(), ..Scope::default() };
     if scope.gets.is_empty() {
         return Ok(());
     }
@@ -95,7 +96,7 @@ pub async fn all(
 pub fn scope(step: &Step, plan: &Plan) -> Scope {
     let gets = step.expects.iter().map(|expect| expect.object().clone()).collect();
     let asked: BTreeSet<&str> = step.expects.iter().filter_map(Expect::cluster).collect();
-    let databases = plan.databases.iter().filter(|it| asked.contains(it.cluster.as_str()));
+    let databases = asked.into_iter().filter_map(|cluster| plan.database(cluster));
     Scope { gets, databases: databases.cloned().collect(), ..Scope::default() }
 }
 

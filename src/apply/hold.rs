@@ -23,6 +23,9 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// How often it is tried to be sure that the lock was written.
 const TRIES: usize = 3;
 
+/// Steps that the Lease names, at most. Thousands may wait at once, and the Lease is written before each effect.
+const NAMED_MAX: usize = 16;
+
 /// Who wants a lock, for what, and how long it is worth waiting for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockRequest {
@@ -43,6 +46,7 @@ impl LockRequest {
             renewed: now,
             epoch,
             begun: BTreeSet::new(),
+            more_begun: 0,
         }
     }
 }
@@ -83,6 +87,8 @@ struct State {
     spoke: Duration,
     /// Steps begun and not known to be done.
     begun: BTreeSet<String>,
+    /// The step that was begun last.
+    latest: String,
     /// Written since, and not known whether it got through.
     unsure: Vec<Lock>,
 }
@@ -108,7 +114,8 @@ pub async fn take<'a>(
         let spoke = world.elapsed();
         let held = |lock: Lock, version: Version, spoke: Duration| {
             let (begun, unsure) = (BTreeSet::new(), Vec::new());
-            let state = Mutex::new(State { lock, version, spoke, begun, unsure });
+            let state =
+                Mutex::new(State { lock, version, spoke, begun, latest: String::new(), unsure });
             LockGuard { world, namespace, stack, state, turn: Mutex::new(()) }
         };
         if let Some((lock, version)) = lease.and_then(|lease| landed(lease, &unsure)) {
@@ -163,7 +170,10 @@ impl LockGuard<'_> {
     /// Writes the name of a step into the Lease, before the step's effect: whoever has lost the
     /// lock finds out here and does nothing.
     pub async fn begin(&self, step: &StepId) -> Result<(), End> {
-        self.state.lock().await.begun.insert(step.0.clone());
+        let mut state = self.state.lock().await;
+        state.begun.insert(step.0.clone());
+        state.latest.clone_from(&step.0);
+        drop(state);
         let spoken = self.speak().await;
         if spoken.is_err() {
             self.finish(step).await;
@@ -214,8 +224,12 @@ impl LockGuard<'_> {
     /// Writes the Lease as things are. An answer that is lost is looked up.
     async fn write(&self, state: &mut State) -> Result<(), Miss> {
         let spoke = self.world.elapsed();
-        let (renewed, begun) = (self.world.time_of_day(), state.begun.clone());
-        let lock = Lock { renewed, begun, ..state.lock.clone() };
+        let others = state.begun.iter().filter(|step| **step != state.latest);
+        let named = state.begun.get(&state.latest).into_iter().chain(others);
+        let begun = named.take(NAMED_MAX).cloned().collect();
+        let more_begun = state.begun.len().saturating_sub(NAMED_MAX);
+        let lock =
+            Lock { renewed: self.world.time_of_day(), begun, more_begun, ..state.lock.clone() };
         let lease = lock.to_lease(self.namespace, self.stack);
         let key = Lock::key(self.namespace, self.stack);
         let refused = match self.world.compare_and_swap(&key, &lease, Some(&state.version)).await {

@@ -2,16 +2,24 @@
 //! cluster that answers in the old one's place (rule 10): the id is put on record the moment it is
 //! first seen, and another one ends the run.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use tokio::sync::Mutex;
 
 use super::hold::LockGuard;
+use super::patience;
 use super::step::End;
 use crate::inventory::Inventory;
 use crate::observed::{DatabaseView, Observed, Scope};
 use crate::plan::Plan;
 use crate::world::{Refused, World};
+
+/// How long new ids are gathered before the record is saved, for each ten clusters that have none yet. The record is as large
+/// as the stack: saved once a cluster, it would cost the square of the stack.
+const GATHER: Duration = Duration::from_millis(200);
 
 /// The record a run goes on with: as the plan means it, with the ids that were put on record since.
 /// An error says what is amiss.
@@ -41,9 +49,14 @@ pub struct Identities<'a> {
     world: &'a dyn World,
     plan: &'a Plan,
     hold: &'a LockGuard<'a>,
-    record: Mutex<Inventory>,
+    stop: &'a AtomicBool,
+    record: RefCell<Inventory>,
+    /// Clusters whose ids are in `record`, and not yet saved.
+    unsaved: RefCell<BTreeSet<String>>,
+    /// Held while the record is saved; with the failure, once there was one.
+    saving: Mutex<Option<End>>,
     /// Whether it is not known if the record was kept.
-    in_doubt: AtomicBool,
+    in_doubt: Cell<bool>,
 }
 
 impl<'a> Identities<'a> {
@@ -52,50 +65,80 @@ impl<'a> Identities<'a> {
         world: &'a dyn World,
         plan: &'a Plan,
         hold: &'a LockGuard<'a>,
+        stop: &'a AtomicBool,
         record: Inventory,
     ) -> Self {
-        Self { world, plan, hold, record: Mutex::new(record), in_doubt: AtomicBool::new(false) }
+        let (unsaved, saving, in_doubt) = Default::default();
+        Self { world, plan, hold, stop, record: RefCell::new(record), unsaved, saving, in_doubt }
     }
 
-    /// Compares every database that was seen with who it was. One that is seen for the first time is
-    /// put on record before anything goes on, so that a crash leaves it there.
-    pub async fn meet(&self, seen: &Observed) -> Result<(), End> {
+    /// Compares every database that was seen with who it was. Answers whether the id of one is yet to be saved.
+    pub fn compare(&self, seen: &Observed) -> Result<bool, End> {
+        let (mut record, mut unsaved) = (self.record.borrow_mut(), self.unsaved.borrow_mut());
         for (name, view) in &seen.databases {
             let DatabaseView::Seen(topology) = view else { continue };
             let id = &topology.cluster_id;
-            let mut record = self.record.lock().await;
             let before = self.plan.basis.databases.get(name).map(|it| &it.cluster_id);
             let pinned = record.clusters.get(name).map(|it| &it.cluster_id);
             match pinned.filter(|id| !id.is_empty()).or(before) {
-                Some(known) if known == id || id.is_empty() => {}
+                _ if id.is_empty() => {}
+                Some(known) if known == id => {}
                 Some(known) => {
                     return Err(End::Stranger(another(&self.plan.called(name), known, id)));
                 }
                 None => {
                     let Some(cluster) = record.clusters.get_mut(name) else { continue };
                     cluster.cluster_id.clone_from(id);
-                    let _turn = self.hold.turn().await;
-                    self.hold.confirm().await?;
-                    let kept = self.world.save_inventory(&record).await;
-                    if let Err(Refused::Unknown(_)) = kept {
-                        self.in_doubt.store(true, Ordering::Relaxed);
-                    }
-                    kept?;
+                    unsaved.insert(name.clone());
                 }
             }
         }
+        Ok(seen.databases.keys().any(|name| unsaved.contains(name)))
+    }
+
+    /// The same, and a database that is seen for the first time is put on record before its step goes on, so that a crash leaves
+    /// the id there. The caller must not have the lock's turn.
+    pub async fn meet(&self, seen: &Observed) -> Result<(), End> {
+        if !self.compare(seen)? {
+            return Ok(());
+        }
+        let mut failure = self.saving.lock().await;
+        // Another step may have saved this id with its own.
+        if !self.compare(seen)? {
+            return Ok(());
+        }
+        if failure.is_none() {
+            *failure = self.save().await.err();
+        }
+        failure.clone().map_or(Ok(()), Err)
+    }
+
+    async fn save(&self) -> Result<(), End> {
+        let to_come =
+            self.record.borrow().clusters.values().filter(|it| it.cluster_id.is_empty()).count();
+        if to_come >= 10 {
+            let pause = GATHER.saturating_mul(u32::try_from(to_come / 10).unwrap_or(u32::MAX));
+            patience::breathe(self.world, Some(self.hold), self.stop, pause).await?;
+        }
+        let _turn = self.hold.turn().await;
+        self.hold.confirm().await?;
+        let (record, saved) = (self.record(), self.unsaved.borrow().clone());
+        let kept = self.world.save_inventory(&record).await;
+        self.in_doubt.set(matches!(kept, Err(Refused::Unknown(_))));
+        kept?;
+        self.unsaved.borrow_mut().retain(|name| !saved.contains(name));
         Ok(())
     }
 
     /// That no answer came when the record was last written, if so.
     pub fn record_in_doubt(&self) -> Option<End> {
         let why = "no answer came when it was last written; it may still be written";
-        self.in_doubt.load(Ordering::Relaxed).then(|| End::Unknown(why.to_owned()))
+        self.in_doubt.get().then(|| End::Unknown(why.to_owned()))
     }
 
     /// The record with all that was put on it.
-    pub async fn record(&self) -> Inventory {
-        self.record.lock().await.clone()
+    pub fn record(&self) -> Inventory {
+        self.record.borrow().clone()
     }
 }
 

@@ -1,14 +1,16 @@
 //! What may be otherwise a moment later: a member that misses one probe, a database that is at something else. It is looked
 //! at again, or said again, for a while and where the user sees it.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::event::What;
+use super::hold::LockGuard;
 use super::step::{Acted, Course, End, LOOK_AGAIN, act as take_turn};
 use crate::observed::Scope;
 use crate::plan::step::{Step, StepId};
 use crate::wording::seconds;
+use crate::world::World;
 
 /// How long what is expected may be otherwise before a plan is called stale: a member that failed its probes for a moment
 /// is ready again after one that succeeds, and these come every few seconds.
@@ -28,7 +30,7 @@ pub(super) async fn act(
     step: &Step,
     say: &impl Fn(What),
 ) -> Result<Acted, End> {
-    let world = course.world;
+    let (world, hold) = (course.world, course.held.map(|(hold, _)| hold));
     let (mut otherwise, mut busy, mut pause) = (None, None, LOOK_AGAIN);
     loop {
         match take_turn(course, id, step).await? {
@@ -38,7 +40,7 @@ pub(super) async fn act(
                     return Err(End::Stale(why));
                 }
                 say(What::waiting(why));
-                breathe(course, LOOK_AGAIN).await?;
+                breathe(world, hold, course.stop, LOOK_AGAIN).await?;
             }
             Acted::Busy(why) => {
                 let since = *busy.get_or_insert(world.elapsed());
@@ -49,7 +51,7 @@ pub(super) async fn act(
                 let next = format!("refused for now, repeated in {}", seconds(pause.as_secs()));
                 let why = vec![why, next];
                 say(What::Waiting { done: 0, of: 0, counts: Vec::new(), why });
-                breathe(course, pause).await?;
+                breathe(world, hold, course.stop, pause).await?;
                 (otherwise, pause) = (None, PAUSE_MAX.min(pause * 2));
             }
             acted => return Ok(acted),
@@ -58,20 +60,25 @@ pub(super) async fn act(
 }
 
 /// Lets time pass while the lock shows signs of life, unless the user stops the run.
-async fn breathe(course: &Course<'_>, time: Duration) -> Result<(), End> {
-    let end = course.world.elapsed() + time;
+pub(super) async fn breathe(
+    world: &dyn World,
+    hold: Option<&LockGuard<'_>>,
+    stop: &AtomicBool,
+    time: Duration,
+) -> Result<(), End> {
+    let end = world.elapsed() + time;
     loop {
-        if course.stop.load(Ordering::Relaxed) {
+        if stop.load(Ordering::Relaxed) {
             return Err(End::Interrupted);
         }
-        if let Some((hold, _)) = course.held {
+        if let Some(hold) = hold {
             hold.renew().await?;
         }
-        let left = end.saturating_sub(course.world.elapsed());
+        let left = end.saturating_sub(world.elapsed());
         if left.is_zero() {
             return Ok(());
         }
-        course.world.wait_for_change(&Scope::default(), left.min(LOOK_AGAIN)).await;
+        world.wait_for_change(&Scope::default(), left.min(LOOK_AGAIN)).await;
         // A world that never sleeps must still let the steps beside this one have their turn.
         tokio::task::yield_now().await;
     }

@@ -89,12 +89,13 @@ async fn what_is_there(
         ..Scope::default()
     };
     let seen = world.look(&scope).await?;
-    match identities.meet(&seen).await {
+    match identities.compare(&seen) {
         Err(End::Stranger(why)) => outcome.stranger = Some(why),
-        met => met?,
+        // New ids are saved with the rest.
+        compared => drop(compared?),
     }
     let doubtful = in_doubt(plan, outcome);
-    let mut record = identities.record().await;
+    let mut record = identities.record();
     record.items.retain(|key, item| match seen.objects.get(key) {
         Some(live) if item.released => live.label(LABEL_STACK) == Some(&plan.stack),
         Some(live) => item.uid == live.uid() || live.label(LABEL_STACK) == Some(&plan.stack),

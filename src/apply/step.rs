@@ -1,7 +1,6 @@
 //! One step: look once more, act, wait until it is done.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use super::event::{Event, What};
 use super::expect;
 use super::hold::LockGuard;
 use super::identity::Identities;
+use super::tally::Restarts;
 use super::wait::{self, Progress};
 use super::waiting::{Waited, until};
 use super::{leaving, patience};
@@ -92,6 +92,8 @@ pub struct Course<'a> {
     pub world: &'a dyn World,
     /// The plan the step is of.
     pub plan: &'a Plan,
+    /// The pods that the plan restarts.
+    pub restarts: &'a Restarts<'a>,
     /// Set once the user stops the run.
     pub stop: &'a AtomicBool,
     /// What a run holds; nothing only while there is nothing yet to lock.
@@ -102,11 +104,11 @@ pub struct Course<'a> {
 pub type Held<'a> = (&'a LockGuard<'a>, &'a Identities<'a>);
 
 /// Runs one step to its end.
-pub async fn run(course: &Course<'_>, id: &StepId, tell: &RefCell<&mut dyn FnMut(&Event)>) -> End {
+pub async fn run(course: &Course<'_>, id: &StepId, tell: &dyn Fn(&Event)) -> End {
     let world = course.world;
     let say = |what: What| {
         let event = Event { at: world.elapsed(), step: id.clone(), what };
-        (tell.borrow_mut())(&event);
+        tell(&event);
     };
     let begun = world.elapsed();
     say(What::Begun);
@@ -174,8 +176,13 @@ pub(super) async fn act(course: &Course<'_>, id: &StepId, step: &Step) -> Result
     let mut action = Cow::Borrowed(&step.action);
     if !step.expects.is_empty() {
         let observed = course.world.look(&expect::scope(step, course.plan)).await?;
-        if let Some((_, identities)) = course.held {
+        if let Some((_, identities)) = course.held
+            && identities.compare(&observed)?
+        {
+            // Saving the record takes a turn of its own, and the look is too old after that.
+            drop(turn);
             identities.meet(&observed).await?;
+            return Box::pin(act(course, id, step)).await;
         }
         // The run before has told it to leave, or somebody by hand.
         if leaving::needs_no_telling(&step.until, &observed) {

@@ -1,5 +1,7 @@
 //! How far a wait has come, in the numbers that matter to whoever is on call: who has restarted, and who serves.
 
+use std::collections::BTreeMap;
+
 use db_engine::engine::{Topology, host};
 
 use crate::object::ObjectKey;
@@ -18,8 +20,31 @@ pub struct Count {
     pub of: u32,
 }
 
+/// The pods that a plan restarts, each with its uid before, by their StatefulSets.
+pub struct Restarts<'a>(BTreeMap<ObjectKey, Vec<(&'a ObjectKey, &'a str)>>);
+
+impl<'a> Restarts<'a> {
+    /// Those of a plan.
+    pub fn of(plan: &'a Plan) -> Self {
+        let mut by_set: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for step in plan.steps.values() {
+            if let Until::Back { object, uid, .. } = &step.until
+                && let Some(set) = object.set_of_pod()
+            {
+                by_set.entry(set).or_default().push((object, uid.as_str()));
+            }
+        }
+        Self(by_set)
+    }
+}
+
 /// What is counted while a step waits. `parts`: how many of its own parts are there, and how many there must be.
-pub fn counts(until: &Until, plan: &Plan, seen: &Observed, parts: (u32, u32)) -> Vec<Count> {
+pub fn counts(
+    until: &Until,
+    restarts: &Restarts<'_>,
+    seen: &Observed,
+    parts: (u32, u32),
+) -> Vec<Count> {
     let (done, of) = parts;
     match until {
         Until::Rolled { .. } => vec![Count { what: "ready", done, of }],
@@ -29,23 +54,18 @@ pub fn counts(until: &Until, plan: &Plan, seen: &Observed, parts: (u32, u32)) ->
                 Some(DatabaseView::Seen(topology)) => serving(object, topology, seen),
                 _ => None,
             };
-            restarted(object, plan, seen).into_iter().chain(serving).collect()
+            restarted(object, restarts, seen).into_iter().chain(serving).collect()
         }
         _ => Vec::new(),
     }
 }
 
 /// How many members of a pod's StatefulSet have restarted that the plan restarts.
-fn restarted(pod: &ObjectKey, plan: &Plan, seen: &Observed) -> Option<Count> {
+fn restarted(pod: &ObjectKey, restarts: &Restarts<'_>, seen: &Observed) -> Option<Count> {
     let set = pod.set_of_pod()?;
-    let restarts = plan.steps.values().filter_map(|step| match &step.until {
-        Until::Back { object, uid, .. } if object.set_of_pod().as_ref() == Some(&set) => {
-            Some((object, uid))
-        }
-        _ => None,
-    });
+    let restarts = restarts.0.get(&set)?;
     let (mut done, mut of) = (0, 0);
-    for (pod, before) in restarts {
+    for &(pod, before) in restarts {
         let live = seen.objects.get(pod);
         let is_back = live.is_some_and(|it| it.uid() != before && it.is_ready());
         done += u32::from(is_back);

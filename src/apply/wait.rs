@@ -6,8 +6,8 @@ use db_engine::drivers::words_of;
 use db_engine::engine::{Topology, host};
 use serde_json::Value;
 
-use crate::object::{Kind, Labels, ObjectKey};
-use crate::observed::{DatabaseView, List, LiveObject, Observed, Scope};
+use crate::object::{Kind, ObjectKey};
+use crate::observed::{DatabaseView, LiveObject, Observed, Scope};
 use crate::plan::Plan;
 use crate::plan::step::Until;
 use crate::wording::held;
@@ -43,30 +43,23 @@ pub enum Progress {
 
 /// What has to be looked at to judge.
 pub fn scope(until: &Until, plan: &Plan) -> Scope {
-    let in_namespace = |kinds: &[Kind]| -> Vec<List> {
-        let namespace = Some(plan.namespace.clone());
-        let list =
-            |kind: &Kind| List { kind: *kind, namespace: namespace.clone(), labels: Labels::new() };
-        kinds.iter().map(list).collect()
+    let database = |cluster: &str| Scope {
+        databases: plan.database(cluster).into_iter().cloned().collect(),
+        ..Scope::default()
     };
     let events_in = Some(plan.namespace.clone());
     match until {
         Until::Accepted => Scope::default(),
-        Until::Finished { object } => Scope {
+        Until::Finished { object } | Until::PodsGone { object } => Scope {
             gets: vec![object.clone()],
-            lists: in_namespace(&[Kind::Pod]),
+            pods_of: vec![object.clone()],
             events_in,
             ..Scope::default()
         },
         Until::Rolled { object, .. } | Until::Started { object, .. } => Scope {
             gets: vec![object.clone()],
-            lists: in_namespace(&[Kind::PersistentVolumeClaim, Kind::Pod]),
-            events_in,
-            ..Scope::default()
-        },
-        Until::PodsGone { object } => Scope {
-            gets: vec![object.clone()],
-            lists: in_namespace(&[Kind::Pod]),
+            pods_of: vec![object.clone()],
+            claims_of: vec![object.clone()],
             events_in,
             ..Scope::default()
         },
@@ -91,19 +84,20 @@ pub fn scope(until: &Until, plan: &Plan) -> Scope {
         Until::Released { claim, volume } => {
             Scope { gets: vec![claim.clone(), volume.clone()], ..Scope::default() }
         }
-        Until::Joined { cluster, .. }
-        | Until::Left { cluster, .. }
-        | Until::Back { cluster, .. }
-        | Until::Shown { cluster, .. } => Scope {
-            lists: in_namespace(&[Kind::Pod]),
-            events_in: match until {
-                Until::Joined { .. } | Until::Back { .. } => events_in,
-                // It may take hours, and pods have no part in it.
-                _ => None,
-            },
-            databases: plan.databases.iter().filter(|db| db.cluster == *cluster).cloned().collect(),
-            ..Scope::default()
+        Until::Joined { cluster, addresses, .. } => {
+            let pod =
+                |address: &String| ObjectKey::within(Kind::Pod, &plan.namespace, host(address));
+            let sets: BTreeSet<_> =
+                addresses.iter().filter_map(|it| pod(it).set_of_pod()).collect();
+            Scope { pods_of: sets.into_iter().collect(), events_in, ..database(cluster) }
+        }
+        Until::Back { cluster, object, .. } => Scope {
+            pods_of: object.set_of_pod().into_iter().collect(),
+            events_in,
+            ..database(cluster)
         },
+        // Data may move for hours, and pods have no part in that.
+        Until::Left { cluster, .. } | Until::Shown { cluster, .. } => database(cluster),
     }
 }
 
@@ -317,8 +311,8 @@ fn back(
 
 /// Why the pods of members are not ready, most telling first: a database that nobody can ask does not say what keeps them.
 fn why_unready(addresses: &BTreeSet<String>, seen: &Observed) -> Vec<String> {
-    let is_asked_for = |name: &str| addresses.iter().any(|address| host(address) == name);
-    let members = seen.of_kind(Kind::Pod).filter(|(key, _)| is_asked_for(&key.name));
+    let names: BTreeSet<&str> = addresses.iter().map(|address| host(address)).collect();
+    let members = seen.of_kind(Kind::Pod).filter(|(key, _)| names.contains(key.name.as_str()));
     let told = members.filter_map(|(key, pod)| {
         let (telling, why) = pods::why_pod(key, pod, seen)?;
         Some((telling, key.name.as_str(), why))

@@ -10,12 +10,16 @@ use super::stall::{self, Stall};
 use super::step::{Acted, Course, End, LOOK_AGAIN};
 use super::tally::{self, Count};
 use super::wait::{self, Progress};
-use crate::observed::Scope;
+use crate::observed::{Observed, Scope};
 use crate::plan::step::{Action, Step};
 use crate::wording::seconds;
+use crate::world::Unseen;
 
 /// How often a wait without news is told again, so that silence never means "hung".
 const HEARTBEAT: Duration = Duration::from_secs(10);
+
+/// How often a wait reads past the cache: a watch may have died without a word.
+const RESYNC: Duration = Duration::from_secs(60);
 
 /// Looks that may fail in a row before a wait is given up.
 const FAILED_LOOKS_MAX: u32 = 5;
@@ -45,7 +49,8 @@ pub(super) async fn until(
     let deadline = world.elapsed() + Duration::from_secs(step.limit_seconds);
     let (mut told, mut told_at) = (None, world.elapsed());
     loop {
-        let (progress, counts) = wait.look().await?;
+        let is_late = world.elapsed() >= deadline;
+        let (progress, counts) = wait.look(is_late).await?;
         match progress {
             Progress::Done => return Ok(Waited::Done),
             Progress::Again { uid, why } => return Ok(Waited::Again { uid, why }),
@@ -61,7 +66,7 @@ pub(super) async fn until(
                     told = Some(news);
                 }
                 wait.end_a_stall().await?;
-                if world.elapsed() >= deadline {
+                if is_late {
                     let limit = seconds(step.limit_seconds);
                     let why = last.unwrap_or_default();
                     return Err(End::TimedOut(format!("not done after {limit}: {why}")));
@@ -92,6 +97,8 @@ struct Wait<'a> {
     stall: Stall,
     /// How many looks in a row have failed.
     failed_looks: u32,
+    /// When the next look goes past the cache.
+    resync_at: Duration,
 }
 
 impl<'a> Wait<'a> {
@@ -109,13 +116,18 @@ impl<'a> Wait<'a> {
             memory: memory.of(&step.action),
             stall: Stall::default(),
             failed_looks: 0,
+            resync_at: course.world.elapsed() + RESYNC,
         }
     }
 
     /// How far the step is by another look, and how far what it is part of.
-    async fn look(&mut self) -> Result<(Progress, Vec<Count>), End> {
-        let (until, plan) = (&self.step.until, self.course.plan);
-        let mut observed = match self.course.world.look(&self.scope).await {
+    async fn look(&mut self, is_last: bool) -> Result<(Progress, Vec<Count>), End> {
+        let (until, now) = (&self.step.until, self.course.world.elapsed());
+        self.scope.may_lag = !is_last && now < self.resync_at;
+        if !self.scope.may_lag {
+            self.resync_at = now + RESYNC;
+        }
+        let mut observed = match self.observe().await {
             Ok(observed) => observed,
             Err(unseen) if self.failed_looks < FAILED_LOOKS_MAX => {
                 self.failed_looks += 1;
@@ -136,10 +148,25 @@ impl<'a> Wait<'a> {
         self.stall.meet(held, self.course.world.elapsed());
         let progress = self.memory.judge(until, &observed);
         let counts = match progress {
-            Progress::Going { done, of, .. } => tally::counts(until, plan, &observed, (done, of)),
+            Progress::Going { done, of, .. } => {
+                tally::counts(until, self.course.restarts, &observed, (done, of))
+            }
             _ => Vec::new(),
         };
         Ok((progress, counts))
+    }
+
+    /// What there is to see. A cache never ends a wait: the objects are read from the server before.
+    async fn observe(&self) -> Result<Observed, Unseen> {
+        let seen = self.course.world.look(&self.scope).await?;
+        if !seen.is_cached || matches!(wait::judge(&self.step.until, &seen), Progress::Going { .. })
+        {
+            return Ok(seen);
+        }
+        // Claims and events only say why a wait goes on, and no database answers from a cache.
+        let (gets, pods_of) = (self.scope.gets.clone(), self.scope.pods_of.clone());
+        let fresh = self.course.world.look(&Scope { gets, pods_of, ..Scope::default() }).await?;
+        Ok(Observed { objects: fresh.objects, is_cached: false, ..seen })
     }
 
     /// Ends the wait for a member that hands over nothing any more, where it can be told to stay.

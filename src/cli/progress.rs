@@ -30,6 +30,9 @@ const COUNT_AGAIN: Duration = Duration::from_secs(10);
 /// Characters a bar has room for on a terminal of 80 columns, beside the time.
 const BAR_MAX: usize = 70;
 
+/// Bars on the screen, at most. Each has a thread, and hundreds of steps may wait.
+const BARS_MAX: usize = 16;
+
 /// The bar of each running step, and the reason that was told whole beside it.
 type Running = BTreeMap<StepId, (ProgressBar, Option<String>)>;
 
@@ -144,16 +147,18 @@ fn is_recounted(one: &What, other: &What) -> bool {
 fn bar(screen: &Screen, all: &MultiProgress, bars: &RefCell<Running>, plan: &Plan, event: &Event) {
     let mut bars = bars.borrow_mut();
     let title = events::title(plan, event);
-    match &event.what {
-        What::Begun => {
-            let bar = all.add(ProgressBar::new_spinner());
-            if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_msg} {elapsed}") {
-                bar.set_style(style);
-            }
-            bar.set_message(title);
-            bar.enable_steady_tick(TICK);
-            bars.insert(event.step.clone(), (bar, None));
+    let is_running = matches!(event.what, What::Begun | What::Waiting { .. });
+    if is_running && bars.len() < BARS_MAX && !bars.contains_key(&event.step) {
+        let bar = all.add(ProgressBar::new_spinner());
+        if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_msg} {elapsed}") {
+            bar.set_style(style);
         }
+        bar.set_message(title.clone());
+        bar.enable_steady_tick(TICK);
+        bars.insert(event.step.clone(), (bar, None));
+    }
+    match &event.what {
+        What::Begun => {}
         What::Waiting { why, .. } => {
             if let Some((bar, told)) = bars.get_mut(&event.step) {
                 let message = events::waiting(&title, &event.what);

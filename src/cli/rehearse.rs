@@ -35,6 +35,9 @@ pub(super) struct RehearseOptions {
     /// Try only a crash after each action, no other faults
     #[arg(long)]
     pub(super) quick: bool,
+    /// Try every step and request of a large plan too, not a sample
+    #[arg(long)]
+    pub(super) exhaustive: bool,
     /// Print the result as JSON
     #[arg(long)]
     pub(super) json: bool,
@@ -67,7 +70,8 @@ pub(super) fn run(
     let sight = tell_hindrances(&world, forecast::sight(&world, stack), Screen::aside);
     let seen = runtime.block_on(sight)?;
     let is_quick = options.quick;
-    let play = Play { stack, purpose, consents, plan: &plan, is_quick };
+    let play =
+        Play { stack, purpose, consents, plan: &plan, is_quick, is_exhaustive: options.exhaustive };
     let trials = Trials::new(screen);
     let tell = |done, all| trials.tell(done, all);
     let forecast = runtime.block_on(forecast::rehearse_with_progress(&seen, &play, &tell));

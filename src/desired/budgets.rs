@@ -14,13 +14,14 @@ use crate::observed::Observed;
 /// What is to be said of members whose budgets are too many, as sentences.
 pub fn too_many(desired: &Desired, observed: &Observed) -> Vec<String> {
     let mut pools: BTreeMap<Vec<&str>, Vec<&str>> = BTreeMap::new();
+    let budgets = observed.of_kind(Kind::PodDisruptionBudget);
+    let foreign: Vec<_> = budgets
+        .filter(|(key, live)| !desired.objects.contains_key(key) && !live.is_leaving())
+        .collect();
     for pool in desired.clusters.values().flat_map(|cluster| &cluster.pools) {
         let Some(labels) = labels_of(desired, pool) else { continue };
-        let of_others = observed.of_kind(Kind::PodDisruptionBudget).filter(|(key, live)| {
-            key.namespace == pool.set.namespace
-                && !desired.objects.contains_key(key)
-                && !live.is_leaving()
-                && selects(&live.value, &labels)
+        let of_others = foreign.iter().filter(|(key, live)| {
+            key.namespace == pool.set.namespace && selects(&live.value, &labels)
         });
         let of_others: Vec<&str> = of_others.map(|(key, _)| key.name.as_str()).collect();
         let ours = desired.objects.iter().filter(|(key, budget)| {

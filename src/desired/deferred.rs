@@ -85,9 +85,8 @@ fn with_claims(
         let name = format!("{}-{ordinal}", set.name);
         listed.is_none_or(|topology| topology.lists(&name))
     };
-    let claims = observed.of_kind(Kind::PersistentVolumeClaim).filter(|(key, live)| {
-        key.set_of_claim().as_ref() == Some(set)
-            && live.bears_the_name_of(&stack.name, &stack.namespace, key)
+    let claims = observed.claims_of(set).filter(|(key, live)| {
+        live.bears_the_name_of(&stack.name, &stack.namespace, key)
             && !live.is_leaving()
             // A member that never got a volume stored nothing.
             && live.text("/spec/volumeName").is_some()

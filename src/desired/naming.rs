@@ -72,10 +72,10 @@ pub fn naming(stack: &Stack, observed: &Observed) -> Naming {
     for (made, called) in &there {
         naming.before.call(made.clone(), called.first().unwrap_or(made).clone());
     }
-    let clusters = of_kind(&there, |made| matches!(made, PartAddress::Cluster(_)));
+    let clusters = of_kind(&there, PartAddress::cluster);
     let clusters = settle(stack, &clusters, PartAddress::cluster, &mut naming);
     for (name, made) in &clusters {
-        let of_it = |part: &PartAddress| matches!(part, PartAddress::Pool(of, _) if of == made);
+        let of_it = |pool: &str| PartAddress::pool(made, pool);
         let address = |pool: &str| PartAddress::pool(name, pool);
         let pools = settle(stack, &of_kind(&there, of_it), address, &mut naming);
         for (pool, as_pool) in pools {
@@ -83,7 +83,7 @@ pub fn naming(stack: &Stack, observed: &Observed) -> Naming {
         }
         naming.now.call(PartAddress::cluster(made), PartAddress::cluster(name));
     }
-    let tiers = of_kind(&there, |made| matches!(made, PartAddress::Tier(_)));
+    let tiers = of_kind(&there, PartAddress::tier);
     for (name, made) in settle(stack, &tiers, PartAddress::tier, &mut naming) {
         naming.now.call(PartAddress::Tier(made), PartAddress::Tier(name));
     }
@@ -157,8 +157,8 @@ fn leave_undeclared(
 }
 
 /// Parts of a kind, by their own names.
-fn of_kind(there: &There, is_of_it: impl Fn(&PartAddress) -> bool) -> Vec<(String, Vec<String>)> {
-    let parts = there.iter().filter(|(made, _)| is_of_it(made));
+fn of_kind(there: &There, address: impl Fn(&str) -> PartAddress) -> Vec<(String, Vec<String>)> {
+    let parts = there.range(address("")..).take_while(|(made, _)| address(made.name()) == **made);
     let name = |part: &PartAddress| part.name().to_owned();
     parts.map(|(made, called)| (name(made), called.iter().map(name).collect())).collect()
 }
@@ -190,14 +190,21 @@ fn settle(
             }
         }
     }
-    let same_kind = |part: &PartAddress| part.what() == address("").what();
-    let declared = stack.parts().into_iter().filter(|part| {
-        same_kind(part) && address(part.name()) == *part && !found.contains_key(part.name())
-    });
-    let mut new: BTreeMap<String, String> = BTreeMap::new();
+    let declared: Vec<&String> = match address("") {
+        PartAddress::Tier(_) => stack.storage.keys().collect(),
+        PartAddress::Cluster(_) => stack.clusters.keys().collect(),
+        PartAddress::Pool(cluster, _) => {
+            stack.clusters.get(&cluster).into_iter().flat_map(|it| it.pools.keys()).collect()
+        }
+    };
+    let declared =
+        declared.into_iter().filter(|name| !found.contains_key(*name)).map(|name| address(name));
+    let mut holders: BTreeMap<String, String> =
+        found.iter().map(|(name, made)| (made.clone(), name.clone())).collect();
     for part in declared {
         let made_as = made_of(part.name());
-        if made_as != part.name() && there.iter().any(|(made, _)| *made == made_as) {
+        if made_as != part.name() && there.binary_search_by(|(made, _)| made.cmp(&made_as)).is_ok()
+        {
             let other = address(&made_as);
             let reason = format!("its objects would be named as those of {other}, which exists");
             let help =
@@ -205,17 +212,16 @@ fn settle(
             naming.clash(part, reason, &help);
             continue;
         }
-        match found.iter().chain(&new).find(|(_, made)| **made == made_as) {
-            Some((holder, _)) => {
+        match holders.get(&made_as) {
+            Some(holder) => {
                 let holder = address(holder);
                 let reason = format!("{holder} had this name before, and its objects keep it");
                 naming.clash(part, reason, "give it a name that was not used before");
             }
-            None => drop(new.insert(part.name().to_owned(), made_as)),
+            None => drop(holders.insert(made_as, part.name().to_owned())),
         }
     }
-    found.extend(new);
-    found
+    holders.into_iter().map(|(made, name)| (name, made)).collect()
 }
 
 /// Names of pools are made of two: with parts renamed, they may be too long, or meet.

@@ -42,12 +42,9 @@ pub fn scope(stack: &Stack) -> Scope {
     Scope {
         lists,
         gets,
-        events_in: None,
         databases: members::databases(stack),
-        holdings: Vec::new(),
-        logins: Vec::new(),
         inventory: Some((stack.namespace.clone(), stack.name.clone())),
-        machines: false,
+        ..Scope::default()
     }
 }
 

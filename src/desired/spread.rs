@@ -43,18 +43,22 @@ fn is_kept_from_volumes(observed: &Observed, pool: &Pool, set: &ObjectKey) -> bo
     let may_take = |node: &LiveObject| {
         pool.pod.node_selector.iter().all(|(name, value)| node.label(name) == Some(value))
     };
-    let nodes = observed.of_kind(Kind::Node).filter(|(_, node)| may_take(node));
-    let mut members: BTreeMap<String, usize> =
-        nodes.map(|(key, node)| (hostname(key, node), 0)).collect();
-    let hosts = storage::hostnames(observed);
+    let is_open = |host: &String| {
+        observed
+            .objects
+            .nodes_called(host)
+            .any(|(key, node)| may_take(node) && hostname(key, node) == *host)
+    };
+    let mut members: BTreeMap<String, usize> = BTreeMap::new();
     for ordinal in 0..pool.nodes {
         let claims = pool.storage().map(|(content, _)| ObjectKey::claim_of(set, content, ordinal));
         let machine = claims.filter_map(|it| storage::machine_of_claim(observed, &it)).next();
-        let host = machine.and_then(|machine| hosts.get(machine));
-        if let Some(members) = host.and_then(|host| members.get_mut(host)) {
-            *members += 1;
+        let host = machine.and_then(|machine| storage::host_called(observed, machine));
+        if let Some(host) = host.filter(is_open) {
+            *members.entry(host).or_default() += 1;
         }
     }
-    let (most, least) = (members.values().max(), members.values().min());
-    most.zip(least).is_some_and(|(most, least)| most - least > 1)
+    let Some(most) = members.values().max().filter(|most| **most > 1) else { return false };
+    let mut nodes = observed.of_kind(Kind::Node).filter(|(_, node)| may_take(node));
+    nodes.any(|(key, node)| most - members.get(&hostname(key, node)).unwrap_or(&0) > 1)
 }

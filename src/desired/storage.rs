@@ -72,16 +72,10 @@ pub fn hostname(key: &ObjectKey, node: &LiveObject) -> String {
     node.label(LABEL_HOSTNAME).unwrap_or(&key.name).to_owned()
 }
 
-/// Whether volumes know a node by this name: most do by its host name, and some drivers by its own.
-pub fn is_called(key: &ObjectKey, node: &LiveObject, name: &str) -> bool {
-    hostname(key, node) == name || key.name == name
-}
-
-/// The host names of nodes, by each name that volumes may know them by.
-pub fn hostnames(observed: &Observed) -> BTreeMap<String, String> {
-    let nodes = || observed.of_kind(Kind::Node).map(|(key, node)| (key, hostname(key, node)));
-    let by_name = nodes().map(|(key, host)| (key.name.clone(), host));
-    by_name.chain(nodes().map(|(_, host)| (host.clone(), host))).collect()
+/// The host name of the node that volumes know by this name. Host names go before the names of Nodes.
+pub fn host_called(observed: &Observed, name: &str) -> Option<String> {
+    let hosts = observed.objects.nodes_called(name).map(|(key, node)| hostname(key, node));
+    hosts.min_by_key(|host| host != name)
 }
 
 /// The machine that the volume of a claim can only be had on.

@@ -115,6 +115,9 @@ pub(super) fn push_field(name: &mut String, field: &str) {
     if plain(field) {
         name.push('.');
         name.push_str(field);
+    } else if field.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"\\".contains(&byte)) {
+        // The names of labels, which JSON writes as they are.
+        name.extend(["[\"", field, "\"]"]);
     } else {
         // Writing to a String cannot fail.
         let _ = write!(name, "[{}]", Value::from(field));

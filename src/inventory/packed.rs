@@ -16,7 +16,7 @@ const BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// A text as `binaryData` has it.
 pub(super) fn pack(text: &str) -> String {
-    let mut packed = GzEncoder::new(Vec::new(), Compression::best());
+    let mut packed = GzEncoder::new(Vec::new(), Compression::default());
     // Writing to memory cannot fail.
     let _ = packed.write_all(text.as_bytes());
     STANDARD.encode(packed.finish().unwrap_or_default())

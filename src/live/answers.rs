@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::live::errors::{self, Asked, Trouble};
 use crate::live::listing::live_object;
 use crate::live::ownership::{Keep, settled};
-use crate::live::{database, look, warning, write};
+use crate::live::{database, reasons, warning, write};
 use crate::object::{Kind, ObjectKey};
 use crate::observed::{EventNote, LiveObject};
 
@@ -17,7 +17,7 @@ pub fn object(kind: Kind, value: Value) -> (ObjectKey, LiveObject) {
 
 /// The newest warnings, from the items of a list of events.
 pub fn events(items: Vec<Value>) -> Vec<EventNote> {
-    look::newest(items)
+    reasons::newest(items)
 }
 
 /// A refusal in words, with what to ask an administrator for.

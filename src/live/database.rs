@@ -32,7 +32,7 @@ use db_engine::statement::{Answer, Statement};
 use tokio::time::timeout;
 
 use crate::live::request::Link;
-use crate::observed::{DatabaseScope, DatabaseView};
+use crate::observed::{DatabaseScope, DatabaseView, Objects};
 use crate::world::Unseen;
 
 use login::{Logins, logins};
@@ -51,9 +51,21 @@ const TRIES: usize = 3;
 /// Asks the first of a cluster's ready members that answers. That none could be asked is an answer
 /// too; only a failure to read Kubernetes itself is an error.
 pub(crate) async fn view(link: &Link, scope: &DatabaseScope) -> Result<DatabaseView, Unseen> {
-    let transports = transports(link, scope).await?;
+    Ok(view_over(link, scope, transports(link, scope).await?).await)
+}
+
+/// The same, where the cluster's pods were read with other objects.
+pub(crate) async fn view_through(
+    link: &Link,
+    scope: &DatabaseScope,
+    objects: &Objects,
+) -> DatabaseView {
+    view_over(link, scope, transport::among(scope, objects)).await
+}
+
+async fn view_over(link: &Link, scope: &DatabaseScope, transports: Vec<Transport>) -> DatabaseView {
     if transports.is_empty() {
-        return Ok(DatabaseView::Absent);
+        return DatabaseView::Absent;
     }
     let engine = driver(scope.engine);
     let seen = async {
@@ -77,10 +89,10 @@ pub(crate) async fn view(link: &Link, scope: &DatabaseScope) -> Result<DatabaseV
             |answers: &[Answer], _| engine.read_details(answers, topology.clone()).map_err(silence);
         asked.ask(&details, limit, read).await
     };
-    Ok(match seen.await {
+    match seen.await {
         Ok(topology) => DatabaseView::Seen(topology),
         Err(why) => DatabaseView::Unreachable { why },
-    })
+    }
 }
 
 /// Who holds which region replica in a database that has told who its members are: what the first of its ready members
@@ -88,12 +100,13 @@ pub(crate) async fn view(link: &Link, scope: &DatabaseScope) -> Result<DatabaseV
 pub(crate) async fn holdings(
     link: &Link,
     scope: &DatabaseScope,
+    objects: &Objects,
     topology: &Topology,
 ) -> Result<Holdings, String> {
     let engine = driver(scope.engine);
     let statements = engine.holdings_statements(topology);
     let limit = TRY_LIMIT + PART_LIMIT.saturating_mul(parts(&statements));
-    let transports = transports(link, scope).await.map_err(|unseen| unseen.to_string())?;
+    let transports = transport::among(scope, objects);
     let logins = logins(link, scope).await?;
     if transports.is_empty() {
         return Err("no member is ready".to_owned());

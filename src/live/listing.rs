@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::certificates::without_keys;
 use crate::fields;
-use crate::live::errors::Trouble;
+use crate::live::errors::{Broken, Trouble};
 use crate::live::request::{Link, asked, encoded, list_path};
 use crate::object::{Kind, Labels, ObjectKey};
 use crate::observed::{List, LiveObject};
@@ -30,20 +30,34 @@ pub(crate) struct Listed {
 /// Reads a list page by page. Without a `resourceVersion` in the query the server answers with
 /// what is true now, not with what one of its caches holds.
 pub(crate) async fn list(link: &Link, list: &List) -> Result<Listed, Unseen> {
-    let path = list_path(list.kind, list.namespace.as_deref());
-    let path = format!("{path}?labelSelector={}", encoded(&selector(&list.labels)));
+    selected(link, list.kind, list.namespace.as_deref(), &selector(&list.labels)).await
+}
+
+/// The same, by any label selector.
+pub(crate) async fn selected(
+    link: &Link,
+    kind: Kind,
+    namespace: Option<&str>,
+    selector: &str,
+) -> Result<Listed, Unseen> {
+    let path = format!("{}?labelSelector={}", list_path(kind, namespace), encoded(selector));
     let mut listed = pages(link, &path).await.map_err(|trouble| {
-        let doing = match &list.namespace {
-            Some(namespace) => format!("listing {} in namespace `{namespace}`", list.kind.plural()),
-            None => format!("listing {}", list.kind.plural()),
+        let doing = match namespace {
+            Some(namespace) => format!("listing {} in namespace `{namespace}`", kind.plural()),
+            None => format!("listing {}", kind.plural()),
         };
-        trouble.unseen(doing, &asked("list", list.kind, list.namespace.as_deref()))
+        trouble.unseen(doing, &asked("list", kind, namespace))
     })?;
     for item in &mut listed.items {
-        item["apiVersion"] = list.kind.api_version().into();
-        item["kind"] = list.kind.word().into();
+        item["apiVersion"] = kind.api_version().into();
+        item["kind"] = kind.word().into();
     }
     Ok(listed)
+}
+
+/// Whether all who may read objects of a kind by the roles of `tsinfra rbac` may list the whole kind, too.
+pub(crate) fn is_listable(kind: Kind) -> bool {
+    !matches!(kind, Kind::Namespace | Kind::ConfigMap | Kind::Lease | Kind::Secret)
 }
 
 /// Reads every page behind a path with a query.
@@ -73,11 +87,15 @@ async fn all_pages(link: &Link, path: &str) -> Result<Listed, Trouble> {
             listed.items.extend(items);
         }
         if place.is_empty() {
-            break;
+            return Ok(listed);
         }
         next = format!("{path}&limit={PAGE}&continue={place}");
     }
-    Ok(listed)
+    // The rest would pass for absent.
+    let why = format!(
+        "the list has more than {PAGES} pages of {PAGE} objects, which is more than tsinfra reads"
+    );
+    Err(Trouble::Broken(Broken { why, sent: true, passing: false }))
 }
 
 /// A label selector that wants all of these.
@@ -170,6 +188,17 @@ mod tests {
         let labels = Labels::from([("a".into(), "1".into()), ("b/c".into(), "x".into())]);
         assert_eq!(selector(&labels), "a=1,b/c=x");
         assert_eq!(selector(&Labels::new()), "");
+    }
+
+    #[tokio::test]
+    async fn a_list_without_end_is_no_shorter_list() {
+        let page = |_| Says(200, json!({ "metadata": { "continue": "here" }, "items": [] }));
+        let run = async {
+            let (link, _) = server((0..PAGES).map(page).collect()).await;
+            selected(&link, Kind::Pod, Some("tsdb"), "").await.err().expect("no list")
+        };
+        let unseen = tokio::task::LocalSet::new().run_until(run).await;
+        assert!(unseen.why.contains("more than 200 pages"), "{unseen}");
     }
 
     #[tokio::test]

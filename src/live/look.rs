@@ -1,97 +1,143 @@
 //! One look: every list and object a scope names, its events, its databases, the record.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use futures_util::future::{Either, LocalBoxFuture};
-use futures_util::{FutureExt as _, StreamExt as _, stream};
+use futures_util::future::join_all;
 use jiff::Timestamp;
-use serde_json::Value;
+use tokio::sync::Semaphore;
 
 use crate::certificates;
 use crate::inventory::Inventory;
 use crate::live::database;
 use crate::live::errors::Trouble;
-use crate::live::listing::{list, live_object, pages};
-use crate::live::request::{Link, asked, encoded};
-use crate::live::watch::{Query, Watches, get_query, list_query};
-use crate::object::{Kind, Labels, ObjectKey};
-use crate::observed::{EventNote, List, LiveObject, Observed, Scope};
+use crate::live::listing::{live_object, pages, selected};
+use crate::live::reads::{self, Read};
+use crate::live::reasons::Reasons;
+use crate::live::request::{Link, asked};
+use crate::live::watch::{Watches, list_query};
+use crate::object::{Kind, Labels, ObjectKey, of_kind, with_prefix};
+use crate::observed::{List, LiveObject, Objects, Observed, Scope};
 use crate::world::Unseen;
 
-/// Requests under way at once: six large lists are what an ordinary user's share of a server bears.
-const AT_ONCE: usize = 8;
-/// Events kept.
-const EVENTS: usize = 200;
+/// Reads under way at once, of all looks together: six large lists are what an ordinary user's share of a server bears.
+const READS_AT_ONCE: usize = 8;
+/// Databases that are asked at once: each takes connections of its own, and a process may have as few as 256.
+const DATABASES_AT_ONCE: usize = 32;
 
-/// Looks at everything a scope names, all at once. One failure is the whole answer, since half a
-/// look would pass for a look at less; but it names all that failed, so that rights which are
-/// missing need not be found out one by one.
-pub(crate) async fn look(
-    link: &Link,
-    watches: &Watches,
-    scope: &Scope,
-) -> Result<Observed, Unseen> {
-    let known = watches.before(scope);
-    let databases = stream::iter(&scope.databases)
-        .map(|wanted| async {
-            let view = database::view(link, wanted).await?;
-            Ok::<_, Unseen>((wanted.cluster.clone(), view))
-        })
-        .buffered(scope.databases.len().max(1))
-        .collect::<Vec<Result<_, Unseen>>>();
-    let holdings = stream::iter(&scope.holdings)
-        .map(|(wanted, topology)| async {
-            let held = database::holdings(link, wanted, topology).await;
+/// What all looks at one world share.
+pub(crate) struct Looks {
+    pub(crate) watches: Watches,
+    reasons: Reasons,
+    reads: Semaphore,
+    databases: Semaphore,
+    /// How many objects the last whole list of each kind had.
+    sizes: RefCell<BTreeMap<Kind, usize>>,
+}
+
+impl Default for Looks {
+    fn default() -> Self {
+        let (watches, reasons, sizes) = Default::default();
+        let (reads, databases) = (Semaphore::new(READS_AT_ONCE), Semaphore::new(DATABASES_AT_ONCE));
+        Self { watches, reasons, reads, databases, sizes }
+    }
+}
+
+impl Looks {
+    /// Looks at everything a scope names. One failure is the whole answer, since half a look would pass for a look at less; but it
+    /// names all that failed, so that rights which are missing need not be found out one by one.
+    pub(crate) async fn look(&self, link: &Link, scope: &Scope) -> Result<Observed, Unseen> {
+        let cached = if scope.may_lag { self.watches.cached(link, scope).await } else { None };
+        let is_cached = cached.is_some();
+        let reads = if is_cached { Vec::new() } else { reads::of(scope, &self.sizes.borrow()) };
+        let (found, events, inventory) = tokio::join!(
+            join_all(reads.iter().map(|read| within(&self.reads, self.read(link, read)))),
+            self.reasons.events(link, scope.events_in.as_deref(), scope.may_lag),
+            record(link, scope.inventory.as_ref()),
+        );
+        let mut failed = Vec::new();
+        let found = whole(found, &mut failed).into_iter().flatten().collect();
+        let events = whole(vec![events], &mut failed).into_iter().flatten().collect();
+        let inventory = whole(vec![inventory], &mut failed).into_iter().flatten().next();
+        if let Some(unseen) = all_of(failed) {
+            return Err(unseen);
+        }
+        let found = cached.unwrap_or(found);
+        let objects = asked_for(scope, &found);
+        let expiring = certificates::due(&objects, Timestamp::now());
+        let told = self.databases(link, scope, &found).await;
+        let mut seen = Observed { objects, is_cached, events, expiring, inventory, ..told };
+        if scope.machines && !link.bars_machines.load(Ordering::Relaxed) {
+            seen.objects.extend(all_machines(link).await);
+        }
+        if scope.has_pods() {
+            seen.doubtful = self.reasons.machines(link, &seen, scope.may_lag).await;
+        }
+        Ok(seen)
+    }
+
+    /// What the databases of a scope tell, asked through their pods among `found`.
+    async fn databases(&self, link: &Link, scope: &Scope, found: &Objects) -> Observed {
+        let views = scope.databases.iter().map(async |wanted| {
+            let view = within(&self.databases, database::view_through(link, wanted, found)).await;
+            (wanted.cluster.clone(), view)
+        });
+        let holdings = scope.holdings.iter().map(async |(wanted, topology)| {
+            let held =
+                within(&self.databases, database::holdings(link, wanted, found, topology)).await;
             (wanted.cluster.clone(), held.into())
-        })
-        .buffered(scope.holdings.len().max(1))
-        .collect();
-    let logins = stream::iter(&scope.logins)
-        .map(|wanted| async {
-            let unfit = database::login::unfit(link, wanted).await?;
+        });
+        let logins = scope.logins.iter().map(async |wanted| {
+            let unfit = within(&self.reads, database::login::unfit(link, wanted)).await?;
             Some((wanted.cluster.clone(), unfit))
+        });
+        let (views, holdings, logins) =
+            tokio::join!(join_all(views), join_all(holdings), join_all(logins));
+        Observed {
+            databases: views.into_iter().collect(),
+            holdings: holdings.into_iter().collect(),
+            unfit_logins: logins.into_iter().flatten().collect(),
+            ..Observed::default()
+        }
+    }
+
+    async fn read(&self, link: &Link, read: &Read<'_>) -> Result<Found, Unseen> {
+        match read {
+            Read::List { kind, namespace, selector } => {
+                let items = selected(link, *kind, *namespace, selector).await?.items;
+                if selector.is_empty() {
+                    self.sizes.borrow_mut().insert(*kind, items.len());
+                }
+                Ok(items.into_iter().map(|item| live_object(*kind, item)).collect())
+            }
+            Read::Get(key) => {
+                let found = link.find(key).await.map_err(|trouble| {
+                    let ask = asked("get", key.kind, key.namespace.as_deref());
+                    trouble.unseen(format!("reading {key}"), &ask)
+                })?;
+                Ok(found.map(|value| live_object(key.kind, value)).into_iter().collect())
+            }
+        }
+    }
+}
+
+async fn within<T>(limit: &Semaphore, work: impl Future<Output = T>) -> T {
+    let _permit = limit.acquire().await;
+    work.await
+}
+
+/// The objects that a scope names, of more that were read.
+fn asked_for(scope: &Scope, found: &Objects) -> Objects {
+    let listed = scope.lists.iter().flat_map(|list| {
+        of_kind(found, list.kind).filter(|(key, live)| {
+            (list.namespace.is_none() || key.namespace == list.namespace)
+                && live.has_labels(&list.labels)
         })
-        .buffered(scope.logins.len().max(1))
-        .filter_map(|unfit| async { unfit })
-        .collect();
-    let (objects, events, inventory, databases, holdings, unfit_logins) = tokio::join!(
-        objects(link, scope),
-        events(link, scope.events_in.as_deref()),
-        record(link, scope.inventory.as_ref()),
-        databases,
-        holdings,
-        logins,
-    );
-    let mut failed = Vec::new();
-    let objects = whole(objects, &mut failed);
-    let databases = whole(databases, &mut failed).into_iter().collect();
-    let events = whole(vec![events], &mut failed).into_iter().flatten().collect();
-    let inventory = whole(vec![inventory], &mut failed).into_iter().flatten().next();
-    if let Some(unseen) = all_of(failed) {
-        return Err(unseen);
-    }
-    let (objects, versions): (Vec<Found>, Vec<Option<(Query, String)>>) =
-        objects.into_iter().unzip();
-    watches.after(scope, known, versions.into_iter().flatten().collect());
-    let objects = objects.into_iter().flatten().collect();
-    let mut seen = Observed {
-        expiring: certificates::due(&objects, Timestamp::now()),
-        objects,
-        events,
-        databases,
-        holdings,
-        unfit_logins,
-        inventory,
-        ..Observed::default()
-    };
-    if scope.machines && !link.bars_machines.load(Ordering::Relaxed) {
-        seen.objects.extend(all_machines(link).await);
-    }
-    if scope.has_pods() {
-        seen.doubtful = machines(link, &seen).await;
-    }
-    Ok(seen)
+    });
+    let got = scope.gets.iter().filter_map(|key| found.get_key_value(key));
+    let owned = scope.prefixes().flat_map(|prefix| with_prefix(found, prefix));
+    listed.chain(got).chain(owned).map(|(key, live)| (key.clone(), live.clone())).collect()
 }
 
 /// All machines; none where they cannot be listed: they are looked at for notes and for what volumes are bound to, and a
@@ -107,28 +153,6 @@ async fn all_machines(link: &Link) -> Found {
             Found::new()
         }
     }
-}
-
-/// The machines of pods that are not ready, each by its name: there may be thousands of others. They only tell people why
-/// something takes long, so that whoever may not list them does without.
-async fn machines(link: &Link, seen: &Observed) -> BTreeMap<ObjectKey, Option<LiveObject>> {
-    let mut found = BTreeMap::new();
-    for key in seen.doubtful_machines() {
-        if link.bars_machines.load(Ordering::Relaxed) {
-            break;
-        }
-        match pages(link, &get_query(&key)).await {
-            Ok(listed) => {
-                let live = listed.items.into_iter().next();
-                found.insert(key.clone(), live.map(|item| live_object(key.kind, item).1));
-            }
-            Err(Trouble::Failed(failure)) if failure.code == 403 => {
-                link.bars_machines.store(true, Ordering::Relaxed);
-            }
-            Err(_) => break,
-        }
-    }
-    found
 }
 
 /// What was read; what was not is put aside.
@@ -154,72 +178,6 @@ fn all_of(failed: Vec<Unseen>) -> Option<Unseen> {
 }
 
 type Found = Vec<(ObjectKey, LiveObject)>;
-/// What one request brought, and, for a list, the moment it shows.
-type Part = (Found, Option<(Query, String)>);
-
-async fn objects(link: &Link, scope: &Scope) -> Vec<Result<Part, Unseen>> {
-    let lists = scope.lists.iter().map(|list| Either::Left(listed(link, list)));
-    let gets = scope.gets.iter().map(|key| Either::Right(got(link, key)));
-    let requests: Vec<LocalBoxFuture<'_, _>> =
-        lists.chain(gets).map(|request| request.boxed_local()).collect();
-    stream::iter(requests).buffered(AT_ONCE).collect().await
-}
-
-async fn listed(link: &Link, wanted: &List) -> Result<Part, Unseen> {
-    let listed = list(link, wanted).await?;
-    let found = listed.items.into_iter().map(|item| live_object(wanted.kind, item)).collect();
-    Ok((found, Some((list_query(wanted), listed.version))))
-}
-
-async fn got(link: &Link, key: &ObjectKey) -> Result<Part, Unseen> {
-    let found = link.find(key).await.map_err(|trouble| {
-        let ask = asked("get", key.kind, key.namespace.as_deref());
-        trouble.unseen(format!("reading {key}"), &ask)
-    })?;
-    Ok((found.map(|value| live_object(key.kind, value)).into_iter().collect(), None))
-}
-
-async fn events(link: &Link, namespace: Option<&str>) -> Result<Vec<EventNote>, Unseen> {
-    let Some(namespace) = namespace else { return Ok(Vec::new()) };
-    let path = format!("/api/v1/namespaces/{}/events", encoded(namespace));
-    let listed = pages(link, &format!("{path}?fieldSelector=type%3DWarning")).await;
-    let listed = listed.map_err(|trouble| {
-        let ask = crate::live::errors::Asked {
-            verb: "list",
-            resource: "events",
-            group: "",
-            namespace: Some(namespace),
-        };
-        trouble.unseen(format!("listing events in namespace `{namespace}`"), &ask)
-    })?;
-    Ok(newest(listed.items))
-}
-
-/// The newest warnings, each said once.
-pub(crate) fn newest(mut events: Vec<Value>) -> Vec<EventNote> {
-    events.retain(|event| event["type"] == "Warning");
-    events.sort_by_cached_key(|event| std::cmp::Reverse(moment(event)));
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let note = |event: &Value| EventNote {
-        kind: text(&event["involvedObject"]["kind"]),
-        name: text(&event["involvedObject"]["name"]),
-        uid: text(&event["involvedObject"]["uid"]),
-        at: moment(event),
-        reason: text(&event["reason"]),
-        message: text(&event["message"]),
-    };
-    events.iter().take(EVENTS).map(note).collect()
-}
-
-/// When an event was last seen: which field says so depends on who wrote it.
-fn moment(event: &Value) -> String {
-    ["/series/lastObservedTime", "/lastTimestamp", "/eventTime", "/metadata/creationTimestamp"]
-        .into_iter()
-        .filter_map(|field| event.pointer(field)?.as_str())
-        .max()
-        .unwrap_or_default()
-        .to_owned()
-}
 
 async fn record(
     link: &Link,
@@ -251,39 +209,12 @@ mod tests {
                 let script = vec![Reaction::Says(code, json!({ "message": "no" }))];
                 let (link, log) = server(script).await;
                 let scope = Scope { machines: true, ..Scope::default() };
-                let seen = look(&link, &Watches::default(), &scope).await.expect("a look");
+                let seen = Looks::default().look(&link, &scope).await.expect("a look");
                 assert!(seen.objects.is_empty());
                 assert_eq!(*log.borrow(), ["GET /api/v1/nodes"]);
                 assert_eq!(link.bars_machines.load(Ordering::Relaxed), code == 403);
             };
             tokio::task::LocalSet::new().run_until(run).await;
         }
-    }
-
-    #[test]
-    fn the_newest_warnings_come_first() {
-        let event = |name: &str, kind: &str, fields: Value| {
-            let mut event = json!({
-                "type": kind, "reason": "FailedScheduling", "message": "m",
-                "involvedObject": { "kind": "Pod", "name": name },
-            });
-            for (field, value) in fields.as_object().expect("an object") {
-                event[field] = value.clone();
-            }
-            event
-        };
-        let names: Vec<String> = newest(vec![
-            event("a", "Warning", json!({ "lastTimestamp": "2026-11-22T09:00:00Z" })),
-            event("b", "Normal", json!({ "lastTimestamp": "2026-11-22T09:09:00Z" })),
-            event(
-                "c",
-                "Warning",
-                json!({ "eventTime": "2026-11-22T09:05:00.123456Z", "lastTimestamp": null }),
-            ),
-        ])
-        .into_iter()
-        .map(|note| note.name)
-        .collect();
-        assert_eq!(names, ["c", "a"]);
     }
 }

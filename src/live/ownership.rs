@@ -54,7 +54,10 @@ pub(crate) async fn settle(
             Err(trouble) => return Err(trouble),
         }
         // Controllers have begun to work on it, as they should: nothing to tell.
-        link.rest(times).await;
+        // The first of their writes is over by now, and no other step can act during a pause.
+        if times > 1 {
+            link.rest(times).await;
+        }
         match link.find(object).await? {
             Some(found) if found["metadata"]["uid"] == uid => live = found,
             _ => return Ok(live),

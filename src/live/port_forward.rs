@@ -64,11 +64,15 @@ pub(super) async fn pods(
     is_fit: impl Fn(&Value) -> bool,
 ) -> Result<Vec<String>, Unseen> {
     let listed = list(link, wanted).await?;
-    let fit = listed.items.iter().filter(|pod| is_fit(pod));
+    Ok(names(listed.items.iter().filter(|pod| is_fit(pod))))
+}
+
+/// The names of pods, in order.
+pub(super) fn names<'a>(pods: impl Iterator<Item = &'a Value>) -> Vec<String> {
     let mut names: Vec<String> =
-        fit.filter_map(|pod| pod["metadata"]["name"].as_str().map(str::to_owned)).collect();
+        pods.filter_map(|pod| pod["metadata"]["name"].as_str().map(str::to_owned)).collect();
     names.sort();
-    Ok(names)
+    names
 }
 
 /// Whether a pod is about to end.

@@ -134,13 +134,7 @@ fn is_brought_by_its_set(
     known: &BTreeMap<ObjectKey, Seen>,
     now: &Observed,
 ) -> bool {
-    let is_of = |set: &ObjectKey, live: &LiveObject| {
-        let ordinal = claim.name.rsplit_once('-').and_then(|(rest, ordinal)| {
-            rest.ends_with(&format!("-{}", set.name)).then(|| ordinal.parse::<i64>().ok())?
-        });
-        set.namespace == claim.namespace
-            && ordinal.is_some_and(|n| n < live.number("/spec/replicas").unwrap_or(1))
-    };
-    let mut sets = now.of_kind(Kind::StatefulSet).filter(|(set, _)| known.contains_key(set));
-    claim.kind == Kind::PersistentVolumeClaim && sets.any(|(set, live)| is_of(set, live))
+    let Some((set, ordinal)) = claim.set_of_claim().zip(claim.ordinal()) else { return false };
+    let live = now.objects.get(&set).filter(|_| known.contains_key(&set));
+    live.is_some_and(|live| i64::from(ordinal) < live.number("/spec/replicas").unwrap_or(1))
 }

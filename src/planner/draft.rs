@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::database_change::Fact;
+
 use crate::inventory::Inventory;
 use crate::object::ObjectKey;
 use crate::plan::called::Called;
@@ -9,7 +11,7 @@ use crate::plan::drift::Drift;
 use crate::plan::region_impact::RegionImpact;
 use crate::plan::remedy::{Remedy, WayOn};
 use crate::plan::rule::Rule;
-use crate::plan::step::{Step, StepId, StepName, Who};
+use crate::plan::step::{Step, StepId, StepName, Until, Who};
 use crate::plan::{Blocked, Change, Conflict, PLAN_FORMAT, Plan, Purpose};
 use crate::planner::input::PlanInput;
 use crate::planner::refusal::Refusal;
@@ -27,6 +29,8 @@ pub struct PlanDraft {
     pub told: BTreeMap<String, BTreeSet<StepId>>,
     /// Those that wait until a database is at rest, by cluster.
     pub idle_waits: BTreeMap<String, BTreeSet<StepId>>,
+    /// Those by which region groups come onto other members, by cluster.
+    pub moves: BTreeMap<String, BTreeSet<StepId>>,
     /// What is refused.
     pub blocked: BTreeSet<Blocked>,
     /// Consents that agree to something in it.
@@ -106,6 +110,9 @@ impl PlanDraft {
 
     /// Adds a step; edges to steps that are not in the plan are dropped by [`Self::finish`].
     pub fn step(&mut self, id: StepId, step: Step) {
+        if let Until::Shown { cluster, fact: Fact::Held { .. } } = &step.until {
+            self.moves.entry(cluster.clone()).or_default().insert(id.clone());
+        }
         self.steps.insert(id, step);
     }
 

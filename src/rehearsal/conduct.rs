@@ -8,10 +8,11 @@ use db_engine::engine::MemberState;
 use serde_json::Value;
 
 use super::outline::Pen;
+use super::reading::label;
 use super::scene::Deed;
 use crate::inventory::Inventory;
 use crate::lock::{REQUEST, TERM};
-use crate::object::{Kind, LABEL_STACK, ObjectKey};
+use crate::object::{Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey};
 use crate::observed::{DatabaseView, Observed, Scope, Version};
 use crate::plan::step::{Action, Expect};
 use crate::plan::{Plan, seen};
@@ -35,8 +36,10 @@ pub(super) struct Conduct {
     stranger: Option<String>,
     /// What each database said of its members when it was last asked: which are running.
     running: BTreeMap<String, BTreeSet<String>>,
-    /// Members it has had restarted, one after the other.
-    restarted: BTreeSet<String>,
+    /// The member of each cluster that it has had restarted last.
+    restarted: BTreeMap<String, String>,
+    /// The pods that its plan restarts one by one, each with the action for that.
+    in_turn: Arc<BTreeMap<ObjectKey, Action>>,
 }
 
 /// What an actor is about to ask for.
@@ -57,12 +60,22 @@ impl Conduct {
         let known = plan.basis.databases.iter().map(|(name, it)| (name, &it.cluster_id));
         let known = known.chain(&plan.basis.ids);
         self.known.extend(known.map(|(name, id)| (name.clone(), id.clone())));
+        // Members that restart all at once, and those that do not answer, are not asked to be ready.
+        let in_turn = plan.steps.values().filter_map(|step| {
+            let Action::Delete { object, .. } = &step.action else { return None };
+            let is_alone = step.expects.contains(&Expect::Ready { object: object.clone() });
+            is_alone.then(|| (object.clone(), step.action.clone()))
+        });
+        self.in_turn = Arc::new(in_turn.collect());
         self.plan = Some(Arc::new(plan.clone()));
     }
 
     /// It has looked at something, and seen this.
     pub(super) fn looked(&mut self, scope: &Scope, seen: &Observed) {
-        let listed = |key: &ObjectKey| scope.lists.iter().any(|list| list.kind == key.kind);
+        let listed = |key: &ObjectKey| {
+            scope.lists.iter().any(|list| list.kind == key.kind)
+                || scope.prefixes().any(|prefix| key.starts_with(&prefix))
+        };
         self.unread.retain(|key| !scope.gets.contains(key) && !listed(key));
         for (name, view) in &seen.databases {
             let DatabaseView::Seen(topology) = view else { continue };
@@ -96,7 +109,7 @@ impl Conduct {
         let is_well = self.unread.is_empty() && !self.is_in_doubt && self.stranger.is_none();
         is_well.then_some(())?;
         let is_listed = |member: &&String| self.running.values().any(|it| it.contains(*member));
-        let unseen: Vec<&String> = self.restarted.iter().filter(|it| !is_listed(it)).collect();
+        let unseen: Vec<&String> = self.restarted.values().filter(|it| !is_listed(it)).collect();
         pen.number(u64::from(self.is_under_way));
         pen.text(&format!("{:?}{unseen:?}", self.known));
         Some(())
@@ -117,7 +130,7 @@ impl Conduct {
                     .filter(|_| !matches!(action, Action::Identify { .. }))
                     .zip(action.object())
                     .map(|(why, object)| format!("rule 10: {object} is written though {why}"));
-                let hasty = self.is_hasty(action);
+                let hasty = self.is_hasty(action, moment.now);
                 again.into_iter().chain(strange).chain(hasty).collect()
             }
             Deed::Keep(_) if !std::mem::replace(&mut self.is_under_way, true) => {
@@ -141,22 +154,16 @@ impl Conduct {
 
     /// Rule 3: the next member restarts only when the database was seen to list those before it as running. A pod that is
     /// ready is no member yet.
-    fn is_hasty(&mut self, action: &Action) -> Option<String> {
-        let Action::Delete { object, .. } = action else { return None };
-        // Members that restart all at once, and those that do not answer, are not asked to be ready.
-        let alone = Expect::Ready { object: object.clone() };
-        let steps = self.plan.iter().flat_map(|plan| plan.steps.values());
-        steps.into_iter().find(|step| step.action == *action && step.expects.contains(&alone))?;
-        let is_listed =
-            |member: &String| self.running.values().any(|running| running.contains(member));
-        let unseen = self.restarted.iter().find(|member| !is_listed(member)).map(|member| {
-            format!("rule 3: {object} restarts before the database lists {member} as running")
-        });
-        // Those before were seen back: what becomes of them later is no fault of these restarts.
-        self.restarted = [object.name.clone()].into();
+    fn is_hasty(&mut self, action: &Action, now: &Cluster) -> Option<String> {
+        let pod = action.object().filter(|pod| self.in_turn.get(pod) == Some(action))?;
+        // Clusters restart their members side by side.
+        let cluster = label(now.get(pod)?, LABEL_CLUSTER);
         // What was running before the restart is no news of after it.
-        self.running.clear();
-        unseen
+        let running = self.running.remove(cluster).unwrap_or_default();
+        // Those before the last were seen back: what becomes of them later is no fault of these restarts.
+        let last = self.restarted.insert(cluster.to_owned(), pod.name.clone())?;
+        (!running.contains(&last))
+            .then(|| format!("rule 3: {pod} restarts before the database lists {last} as running"))
     }
 
     /// Rule 10: a plan is begun only in a world that is what it was made from, as far as its last look

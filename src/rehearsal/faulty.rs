@@ -10,7 +10,6 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use db_engine::simulated::Simulated;
 use serde_json::{Value, json};
 
 use super::conduct::{Conduct, Moment};
@@ -36,6 +35,9 @@ const HELD_UP: Duration = Duration::from_secs(20);
 /// Turns after which a run is taken for endless.
 const TURNS_MAX: usize = 20_000;
 
+/// The same for each step of a large plan.
+const TURNS_A_STEP: usize = 500;
+
 /// One actor's world.
 #[derive(Debug)]
 pub struct Faulty<'a> {
@@ -46,6 +48,7 @@ pub struct Faulty<'a> {
     faults: BTreeMap<usize, Fault>,
     effects: Cell<usize>,
     turns: Cell<usize>,
+    turns_max: Cell<usize>,
     dead: Cell<bool>,
     /// The world as the next look shows it, if not as it is.
     stale: RefCell<Option<Cluster>>,
@@ -83,6 +86,7 @@ impl<'a> Faulty<'a> {
             faults,
             effects: Cell::new(0),
             turns: Cell::new(0),
+            turns_max: Cell::new(TURNS_MAX),
             dead: Cell::new(false),
             stale: RefCell::default(),
             known: RefCell::default(),
@@ -166,6 +170,7 @@ impl<'a> Faulty<'a> {
     /// This actor carries out a plan.
     pub(super) fn begins(&self, plan: &Plan) {
         self.conduct.borrow_mut().begins(plan);
+        self.turns_max.set(TURNS_MAX.max(TURNS_A_STEP * plan.steps.len()));
         if let Some(meetings) = &self.scene.meetings {
             self.progress.borrow_mut().begins(meetings.script(plan, self.is_watched));
         }
@@ -329,7 +334,7 @@ impl<'a> Faulty<'a> {
         let mut turns = 0;
         poll_fn(|task| {
             turns += 1;
-            if self.scene.other_is_through.get() || turns > TURNS_MAX {
+            if self.scene.other_is_through.get() || turns > self.turns_max.get() {
                 return Poll::Ready(());
             }
             task.waker().wake_by_ref();
@@ -368,20 +373,9 @@ impl<'a> Faulty<'a> {
         });
     }
 
-    /// From now on this actor knows the world as it is. A copy costs, so one that still holds is kept.
-    fn know_the_world(&self) {
-        let mut known = self.known.borrow_mut();
-        // Who leaves a database does so by the clock alone.
-        let parting = |known: &Cluster| known.databases.values().any(Simulated::has_work_under_way);
-        let now = self.scene.sandbox.disturb(|cluster| cluster.revision);
-        if known.as_ref().is_none_or(|known| known.revision != now || parting(known)) {
-            *known = Some(self.scene.sandbox.snapshot());
-        }
-    }
-
     async fn turn(&self) {
         self.turns.set(self.turns.get() + 1);
-        if self.turns.get() > TURNS_MAX {
+        if self.turns.get() > self.turns_max.get() {
             self.scene.rules.borrow_mut().say("rule 13: a run does not end");
             self.die::<()>().await;
         }
@@ -414,7 +408,7 @@ impl World for Faulty<'_> {
                 seen
             }
             None => {
-                self.know_the_world();
+                *self.known.borrow_mut() = Some(self.scene.sandbox.snapshot());
                 self.scene.sandbox.look(scope).await
             }
         };

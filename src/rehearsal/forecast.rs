@@ -1,7 +1,7 @@
 //! What a run of a plan would be like, seen in advance: it is run on a copy of the world as it is, once
 //! in peace, once killed after each of its actions, and with every fault at each of its requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use db_engine::engine::Counted;
 
 use super::fault::Fault;
 use super::matrix::Operation;
+use super::sample;
 use super::soak::{self, Failure, Place, Tally};
 use super::traces::Traces;
 use crate::object::{Kind, Labels};
@@ -34,6 +35,8 @@ pub struct Play<'a> {
     pub plan: &'a Plan,
     /// Whether only crashes are tried.
     pub is_quick: bool,
+    /// Whether every trial is made of a large plan, too.
+    pub is_exhaustive: bool,
 }
 
 /// What came of it.
@@ -51,6 +54,8 @@ pub struct Forecast {
     pub crashes: Vec<Crash>,
     /// Faults tried besides.
     pub tally: Tally,
+    /// Whether crashes and faults were tried at some requests only.
+    pub is_sample: bool,
     /// Trials in which a rule was broken, or that did not come to the same end.
     pub failures: Vec<Failure>,
 }
@@ -137,17 +142,26 @@ pub async fn rehearse_with_progress(
     let base = Cluster::copied(seen, &play.plan.databases);
     let name = "rehearsal".to_owned();
     let (stack, consents) = (play.stack.clone(), play.consents.to_vec());
-    let operation = Operation::new(name, base, stack, play.purpose, consents).await;
+    let is_sample = !play.is_exhaustive && sample::is_due(play.stack, play.plan);
+    let operation = Operation::sized(name, base, stack, play.purpose, consents, is_sample).await;
     let straight = &operation.straight;
+    let steps = steps_of(play.plan, &straight.actions);
     if let Some(other) = differing(play.plan, &straight.actions) {
         return Err(Unlike(other));
     }
     let operations = std::slice::from_ref(&operation);
-    let places: Vec<Place> = if play.is_quick { Vec::new() } else { soak::every_place(operations) };
-    let (through, all) = (AtomicUsize::new(0), straight.actions.len() + places.len());
+    let places: Vec<Place> = match (play.is_quick, is_sample) {
+        (true, _) => Vec::new(),
+        (false, true) => sample::places(straight.effects),
+        (false, false) => soak::every_place(operations),
+    };
+    let mut actions: Vec<_> = steps.into_iter().zip(&straight.actions).collect();
+    if is_sample {
+        let chosen = sample::crashes(&straight.actions);
+        actions.retain(|(_, (effect, _))| chosen.contains(effect));
+    }
+    let (through, all) = (AtomicUsize::new(0), actions.len() + places.len());
     let next = || tell(through.fetch_add(1, Ordering::Relaxed) + 1, all);
-    let steps = steps_of(play.plan, &straight.actions);
-    let actions: Vec<_> = steps.into_iter().zip(&straight.actions).collect();
     let crash = async |(step, (effect, after)): &(Option<StepId>, &(usize, String))| {
         let report = operation.briefly(BTreeMap::from([(*effect, Fault::CrashAfter)])).await;
         next();
@@ -167,6 +181,7 @@ pub async fn rehearse_with_progress(
         margins: margins.collect(),
         crashes,
         tally,
+        is_sample,
         failures,
     })
 }
@@ -175,8 +190,12 @@ pub async fn rehearse_with_progress(
 fn steps_of(plan: &Plan, actions: &[(usize, String)]) -> Vec<Option<StepId>> {
     let order = plan.order().unwrap_or_default().into_iter();
     let named = order.map(|id| (id, super::scene::named(&plan.steps[id].action)));
-    let mut left: Vec<(&StepId, String)> = named.collect();
+    let mut left: BTreeMap<String, Vec<(&StepId, String)>> = BTreeMap::new();
+    for (id, planned) in named {
+        left.entry(stem(&planned).to_owned()).or_default().push((id, planned));
+    }
     let step = |(_, done): &(usize, String)| {
+        let left = left.get_mut(stem(done))?;
         let place = left.iter().position(|(_, planned)| is_same(planned, done))?;
         Some(left.remove(place).0.clone())
     };
@@ -193,10 +212,21 @@ fn differing(plan: &Plan, actions: &[(usize, String)]) -> Option<String> {
         .filter(|step| step.action.object().is_some())
         .map(|step| super::scene::named(&step.action))
         .collect();
-    let missing = planned.iter().find(|action| !done.iter().any(|done| is_same(action, done)));
+    let (all_done, all_planned): (BTreeSet<&str>, BTreeSet<&str>) =
+        (done.iter().copied().collect(), planned.iter().map(String::as_str).collect());
+    let missing = planned.iter().find(|action| {
+        !all_done.contains(action.as_str()) && !done.iter().any(|done| is_same(action, done))
+    });
     let missing = missing.map(|action| format!("without `{action}`"));
-    let more = done.iter().find(|action| !planned.iter().any(|planned| is_same(planned, action)));
+    let more = done.iter().find(|action| {
+        !all_planned.contains(*action) && !planned.iter().any(|planned| is_same(planned, action))
+    });
     missing.or_else(|| more.map(|action| format!("with `{action}`")))
+}
+
+/// What an action is called both as planned and as done. Only statements differ between the two.
+fn stem(action: &str) -> &str {
+    if action.starts_with("send ") { "send" } else { action }
 }
 
 /// Whether an action was done as it was planned: members it names by their addresses have ids by then.

@@ -27,8 +27,8 @@ pub struct Operation {
     pub purpose: Purpose,
     /// Addresses the user consents to.
     pub consents: Vec<String>,
-    /// The way it goes without a fault.
-    way: Recording,
+    /// The way it goes without a fault; `None`: it is large.
+    way: Option<Recording>,
     /// The same without a fault: how many effects, and what is there in the end.
     pub straight: Report,
 }
@@ -130,6 +130,18 @@ impl Operation {
         purpose: Purpose,
         consents: Vec<String>,
     ) -> Self {
+        Self::sized(name, base, stack, purpose, consents, false).await
+    }
+
+    /// The same. Of a large one no recording is kept: that pays only where trials are many.
+    pub(super) async fn sized(
+        name: String,
+        base: Cluster,
+        stack: Stack,
+        purpose: Purpose,
+        consents: Vec<String>,
+        is_large: bool,
+    ) -> Self {
         let faults = BTreeMap::new();
         let trial = Trial {
             stack: &stack,
@@ -138,21 +150,28 @@ impl Operation {
             faults,
             way: None,
             is_brief: false,
+            is_large,
         };
-        let (straight, way) = trial::run_and_keep(&base, &trial).await;
+        let (straight, way) = match is_large {
+            true => (trial::run(&base, &trial, &Ours).await, None),
+            false => {
+                let (straight, way) = trial::run_and_keep(&base, &trial).await;
+                (straight, Some(way))
+            }
+        };
         Self { name, base, stack, purpose, consents, way, straight }
     }
 
     /// Tries it with faults. What is left in the end must be what is left without them, unless
     /// somebody else interfered.
     pub async fn under(&self, faults: BTreeMap<usize, Fault>) -> Report {
-        self.tried(&Ours, faults, (Some(&self.way), false)).await
+        self.tried(&Ours, faults, (self.way.as_ref(), false)).await
     }
 
     /// The same, but no further than to a moment like one that another such trial came to, if that ended well: then the
     /// report is right in what is wrong, in how many runs it takes and in what a crash has left, and tells no more.
     pub async fn briefly(&self, faults: BTreeMap<usize, Fault>) -> Report {
-        self.tried(&Ours, faults, (Some(&self.way), true)).await
+        self.tried(&Ours, faults, (self.way.as_ref(), true)).await
     }
 
     /// Tries it with faults, carried out by somebody else, from the beginning.
@@ -168,7 +187,15 @@ impl Operation {
     ) -> Report {
         let interfered = faults.values().any(|fault| fault.is_interference());
         let Self { stack, purpose, consents, .. } = self;
-        let trial = Trial { stack, purpose: *purpose, consents, faults, way, is_brief };
+        let trial = Trial {
+            stack,
+            purpose: *purpose,
+            consents,
+            faults,
+            way,
+            is_brief,
+            is_large: self.way.is_none(),
+        };
         let mut report = trial::run(&self.base, &trial, executor).await;
         if !interfered && report.left != self.straight.left {
             let (here, there) = (&report.left, &self.straight.left);
@@ -204,7 +231,15 @@ pub async fn lived(base: &Cluster, stack: &Stack) -> Cluster {
     let scene = super::scene::Scene::new(base, stack);
     let faults = BTreeMap::new();
     let purpose = Purpose::Apply;
-    let trial = Trial { stack, purpose, consents: &[], faults, way: None, is_brief: false };
+    let trial = Trial {
+        stack,
+        purpose,
+        consents: &[],
+        faults,
+        way: None,
+        is_brief: false,
+        is_large: false,
+    };
     trial::converge(&scene, &trial, &Ours).await;
     scene.sandbox.snapshot()
 }

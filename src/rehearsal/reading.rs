@@ -92,6 +92,15 @@ pub(super) fn domain(set: &Value) -> &str {
     labels.and_then(|labels| labels.get(LABEL_DOMAIN)?.as_str()).unwrap_or_default()
 }
 
+/// The StatefulSets in the namespace of `set` whose names may be of a cluster.
+pub(super) fn sets_beside<'a>(
+    world: &'a Cluster,
+    set: &ObjectKey,
+    cluster: &str,
+) -> impl Iterator<Item = (&'a ObjectKey, &'a Value)> + use<'a> {
+    world.with_prefix(ObjectKey { name: format!("{cluster}-"), ..set.clone() })
+}
+
 pub(super) fn pods_of<'a>(
     cluster: &'a Cluster,
     set: &'a ObjectKey,
@@ -100,7 +109,7 @@ pub(super) fn pods_of<'a>(
         let rest = key.name.strip_prefix(&set.name).and_then(|rest| rest.strip_prefix('-'));
         key.namespace == set.namespace && rest.is_some_and(|rest| rest.parse::<u32>().is_ok())
     };
-    cluster.of_kind(Kind::Pod).filter(move |(key, _)| of_set(key)).map(|(_, pod)| pod)
+    cluster.with_prefix(set.pod_prefix()).filter(move |(key, _)| of_set(key)).map(|(_, pod)| pod)
 }
 
 pub(super) fn is_ready(pod: &Value) -> bool {

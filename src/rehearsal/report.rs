@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::fault::Fault;
 use super::forecast::{Crash, Forecast, Margin};
+use super::sample::kind;
 use super::trial::Report;
 use crate::object::ObjectKey;
 use crate::plan::step::StepId;
@@ -159,12 +160,6 @@ fn runs(number: usize) -> String {
     count(number, "more run")
 }
 
-/// An action without what it is done to: `delete Pod`, `say REMOVE DATANODE`.
-fn kind(action: &str) -> &str {
-    let end = action.find(|it: char| it == '/' || it.is_ascii_digit()).unwrap_or(action.len());
-    action[..end].trim_end()
-}
-
 /// How many objects a crash leaves made, changed, and gone or going.
 fn counts(Crash { leaves, .. }: &Crash) -> [usize; 3] {
     [leaves.made.len(), leaves.changed.len(), leaves.gone.len()]
@@ -183,13 +178,25 @@ fn tried(text: &mut String, forecast: &Forecast) {
     for wrong in &forecast.wrong {
         say(text, &format!("SAFETY RULE BROKEN without any fault: {wrong}"), "", "  ");
     }
+    if forecast.is_sample {
+        let steps = count(forecast.crashes.len(), "step");
+        say(
+            text,
+            &format!(
+                "The plan is large, so that only a sample was tried: crashes after {steps}. --exhaustive tries all, which may take hours."
+            ),
+            "",
+            "",
+        );
+    }
     let tally = forecast.tally;
     let broken = forecast.failures.len();
     if tally.trials > 0 {
         let trials = format!(
-            "{} with one fault each, of {} kinds at every request",
+            "{} with one fault each, of {} kinds at {}",
             count(tally.trials, "more trial"),
-            Fault::ALL.len()
+            Fault::ALL.len(),
+            if forecast.is_sample { "requests all over the run" } else { "every request" }
         );
         let line = match broken {
             0 => format!(
@@ -257,7 +264,7 @@ pub fn json(plan: &Plan, forecast: &Forecast) -> Value {
         })
     };
     json!({
-        "format_version": "1.1",
+        "format_version": "1.2",
         "stack": plan.stack,
         "purpose": plan.purpose,
         "target": plan.basis.target,
@@ -269,6 +276,7 @@ pub fn json(plan: &Plan, forecast: &Forecast) -> Value {
         "bytes_to_delete": plan.summary().bytes_deleted,
         "lowest": forecast.margins.iter().map(margin).collect::<Vec<_>>(),
         "crashes": forecast.crashes.iter().map(crash).collect::<Vec<_>>(),
+        "sample": forecast.is_sample,
         "trials": forecast.tally.trials,
         "plain_runs_max": forecast.tally.reruns_max,
         "rules_broken": forecast.wrong,

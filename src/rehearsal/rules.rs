@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::outline::Pen;
 use super::reading::{
     claim_of, domain, has_left, holds_data, intent_of, is_given_up, is_left_alone, is_member,
-    is_no_member, is_nobodys, is_ready, label, pod_parts, pods_of, replicas, text,
+    is_no_member, is_nobodys, is_ready, label, pod_parts, pods_of, replicas, sets_beside, text,
 };
 use crate::inventory::Inventory;
 use crate::lock::Lock;
@@ -80,6 +80,8 @@ pub struct Rules {
     late: BTreeMap<(String, bool), usize>,
     /// The version of the lock, and when it was written, on the virtual clock in milliseconds.
     lock_written: (String, u64),
+    /// The version of the record that was read last, and what that said.
+    record: (String, Option<Arc<Inventory>>),
 }
 
 impl Rules {
@@ -296,8 +298,12 @@ impl Rules {
             return;
         }
         let record = cluster.get(&Inventory::key(&self.namespace, &self.stack));
-        let on_record = record.and_then(|record| Inventory::from_config_map(record).ok());
-        if !on_record.is_some_and(|record| record.items.contains_key(object)) {
+        let version = record.map_or("", |record| text(record, "/metadata/resourceVersion"));
+        if self.record.0 != version {
+            let read = record.and_then(|record| Inventory::from_config_map(record).ok());
+            self.record = (version.to_owned(), read.map(Arc::new));
+        }
+        if !self.record.1.as_ref().is_some_and(|record| record.items.contains_key(object)) {
             self.say(format!("intent: {object} is made and does not stand on the record"));
         }
     }
@@ -343,7 +349,7 @@ impl Rules {
                 if !actor.may_end {
                     self.say(format!("rule 9: {object} is deleted without consent"));
                 }
-                let data_left = cluster.of_kind(Kind::StatefulSet).any(|(key, set)| {
+                let data_left = sets_beside(cluster, object, &of).any(|(key, set)| {
                     key != object
                         && self.is_ours(set)
                         && label(set, LABEL_CLUSTER) == of
@@ -458,8 +464,8 @@ impl Rules {
         if !actor.may_end && !claim_of(live).is_some_and(|claim| self.let_go.contains(&claim)) {
             self.say(format!("rule 9: {volume} is purged without consent"));
         }
-        let mut claims = cluster.of_kind(Kind::PersistentVolumeClaim);
-        let alive = claims.any(|(_, live)| text(live, "/metadata/uid") == claim);
+        let bound = claim_of(live).and_then(|claim| cluster.get(&claim));
+        let alive = bound.is_some_and(|live| text(live, "/metadata/uid") == claim);
         if alive || text(live, "/status/phase") != "Released" {
             self.say(format!("rule 7: {volume} is purged while its claim may have it"));
         }
@@ -548,9 +554,8 @@ impl Rules {
     /// Whether a volume is bound to a claim of the stack.
     fn is_of_our_claim(&self, cluster: &Cluster, volume: &Value) -> bool {
         let claim = at(volume, "/spec/claimRef/uid");
-        let mut claims = cluster.of_kind(Kind::PersistentVolumeClaim);
-        claim.is_some()
-            && claims.any(|(_, live)| self.is_ours(live) && at(live, "/metadata/uid") == claim)
+        let bound = claim_of(volume).and_then(|claim| cluster.get(&claim));
+        bound.is_some_and(|live| self.is_ours(live) && at(live, "/metadata/uid") == claim)
     }
 }
 

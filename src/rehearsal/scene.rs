@@ -49,6 +49,10 @@ pub struct Scene {
     pub(super) harmless: Cell<Option<usize>>,
     /// Where this trial comes to what is known from others, if it need not go on from there.
     pub(super) meetings: Option<Meetings>,
+    /// See [`Trial::is_large`](super::trial::Trial::is_large).
+    pub(super) is_large: bool,
+    /// When the whole world was last held against the rules.
+    pub(super) checked_at: Cell<Duration>,
 }
 
 /// A request that may change something.
@@ -77,6 +81,8 @@ impl Scene {
             way: RefCell::default(),
             harmless: Cell::default(),
             meetings: None,
+            is_large: false,
+            checked_at: Cell::default(),
         }
     }
 
@@ -110,7 +116,11 @@ impl Scene {
     }
 
     pub(super) fn check(&self) {
-        self.sandbox.disturb(|cluster| self.rules.borrow_mut().after(cluster));
+        let (now, mut rules) = (self.sandbox.elapsed(), self.rules.borrow_mut());
+        match self.is_large && self.checked_at.replace(now) == now {
+            true => self.sandbox.disturb(|cluster| rules.note_the_lock(cluster)),
+            false => self.sandbox.disturb(|cluster| rules.after(cluster)),
+        }
     }
 
     pub(super) fn note(&self, line: &str) {

@@ -46,6 +46,8 @@ pub struct Trial<'a> {
     pub way: Option<&'a Recording>,
     /// Whether it may end where another one has come to what it comes to.
     pub is_brief: bool,
+    /// Whether the whole world is held against the rules only as time passes, and not after each request.
+    pub is_large: bool,
 }
 
 /// How a trial ended.
@@ -97,7 +99,7 @@ impl Executor for Ours {
 
 /// Tries it in a world; deterministic.
 pub async fn run(base: &Cluster, trial: &Trial<'_>, executor: &impl Executor) -> Report {
-    let scene = Scene::new(base, trial.stack);
+    let scene = Scene { is_large: trial.is_large, ..Scene::new(base, trial.stack) };
     let scene = match trial.way.filter(|_| trial.is_brief) {
         Some(way) => scene.meeting(way.memory.clone(), &trial.faults),
         None => scene,

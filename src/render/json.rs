@@ -198,7 +198,7 @@ pub fn lock_taken_over(dead: &Lock) -> Value {
 
 /// A lock, for programs.
 pub fn lock(lock: &Lock) -> Value {
-    let Lock { holder, purpose, acquired, renewed, epoch, begun } = lock;
+    let Lock { holder, purpose, acquired, renewed, epoch, begun, more_begun: _ } = lock;
     json!({
         "holder": holder, "purpose": purpose, "acquired": acquired, "renewed": renewed,
         "epoch": epoch, "begun": begun,

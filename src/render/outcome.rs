@@ -64,7 +64,7 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
 
 /// Who holds a stack, in two lines.
 pub fn held_by(lock: &Lock) -> String {
-    let Lock { holder, purpose, acquired, renewed, epoch: _, begun: _ } = lock;
+    let Lock { holder, purpose, acquired, renewed, .. } = lock;
     let line = format!("The stack is locked by {holder}, for `{purpose}`, since {acquired}.");
     let more =
         format!("Last sign of life {renewed}; steps started but not finished: {}.", begun(lock));
@@ -75,6 +75,7 @@ pub fn held_by(lock: &Lock) -> String {
 fn begun(lock: &Lock) -> String {
     match lock.begun.iter().map(String::as_str).collect::<Vec<&str>>().join(", ") {
         none if none.is_empty() => "none".to_owned(),
+        steps if lock.more_begun > 0 => format!("{steps} and {} more", lock.more_begun),
         steps => steps,
     }
 }

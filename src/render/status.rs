@@ -15,7 +15,7 @@ use crate::advice::Advice;
 use crate::apply::pods;
 use crate::desired::{Desired, DesiredCluster, DesiredPool, budgets};
 use crate::lock::Lock;
-use crate::object::{Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey};
+use crate::object::{Kind, LABEL_STACK, ObjectKey};
 use crate::observed::{self, DatabaseView, LiveObject, Observed};
 use crate::stack::Stack;
 use crate::wording::capitalized;
@@ -50,10 +50,10 @@ pub fn members(stack: &Stack, cluster: &DesiredCluster, seen: &Observed) -> Vec<
     let mut members: Vec<Member> =
         cluster.pools.iter().flat_map(|pool| of_pool(cluster, pool, seen)).collect();
     let name = &cluster.database.cluster;
-    let of_cluster = |pod: &LiveObject| {
-        pod.label(LABEL_STACK) == Some(&stack.name) && pod.label(LABEL_CLUSTER) == Some(name)
-    };
-    let pods = seen.of_kind(Kind::Pod).filter(|(_, pod)| of_cluster(pod));
+    let pods = seen
+        .objects
+        .of_cluster(name)
+        .filter(|(key, pod)| key.kind == Kind::Pod && pod.label(LABEL_STACK) == Some(&stack.name));
     let mut others: BTreeSet<String> = pods.map(|(key, _)| key.name.clone()).collect();
     let topology = match seen.databases.get(name) {
         Some(DatabaseView::Seen(topology)) => Some(topology),

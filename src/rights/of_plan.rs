@@ -100,6 +100,9 @@ impl Needed {
         for list in &scope.lists {
             self.add(Right::of("list", list.kind, list.namespace.as_deref()), None);
         }
+        for prefix in scope.prefixes() {
+            self.add(Right::of("list", prefix.kind, prefix.namespace.as_deref()), None);
+        }
         for key in &scope.gets {
             self.on(key, &["get"]);
         }

@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 use super::directories::Directories;
 use super::idle::Idleness;
 use super::shared::Shared;
+use super::shared_map::SharedMap;
 use super::trouble::Trouble;
 use super::values::{put, text};
 use crate::fields::path::touches;
@@ -42,13 +43,13 @@ pub struct Cluster {
     /// How many addresses were given.
     pub addresses: u64,
     /// Every object. Shared, because a world is copied before each change and hardly differs.
-    pub objects: Shared<BTreeMap<ObjectKey, Arc<LiveObject>>>,
+    pub objects: SharedMap<ObjectKey, Arc<LiveObject>>,
     /// What nodes know of their pods beyond the pods' status.
-    pub pods: Shared<BTreeMap<ObjectKey, PodLife>>,
+    pub pods: SharedMap<ObjectKey, PodLife>,
     /// Images each node has pulled.
     pub images: Shared<BTreeMap<String, BTreeSet<String>>>,
     /// Simulated databases, by `namespace/cluster`.
-    pub databases: Shared<BTreeMap<String, Simulated>>,
+    pub databases: SharedMap<String, Simulated>,
     /// Warning events, oldest first.
     pub events: Shared<Vec<SimEvent>>,
     /// What is known of directories on nodes.
@@ -112,10 +113,10 @@ impl Cluster {
             uids: 0,
             revision: 0,
             addresses: 0,
-            objects: Shared::default(),
-            pods: Shared::default(),
+            objects: SharedMap::default(),
+            pods: SharedMap::default(),
             images: Shared::default(),
-            databases: Shared::default(),
+            databases: SharedMap::default(),
             events: Shared::default(),
             directories: Shared::default(),
             trouble: Trouble::default(),
@@ -155,16 +156,12 @@ impl Cluster {
         of_kind.map(|(key, object)| (key, &*object.value))
     }
 
-    /// The pods that are named as those of a set are, in order of their names.
-    pub(super) fn pods_named_after(
-        &self,
-        set: &ObjectKey,
-    ) -> impl Iterator<Item = (&ObjectKey, &Value)> {
-        let start = ObjectKey { kind: Kind::Pod, name: format!("{}-", set.name), ..set.clone() };
-        let (prefix, namespace) = (start.name.clone(), start.namespace.clone());
-        let named = self.objects.range(start..).take_while(move |(key, _)| {
-            key.kind == Kind::Pod && key.namespace == namespace && key.name.starts_with(&prefix)
-        });
+    /// The objects whose keys start with `prefix`, in order of their names.
+    pub fn with_prefix(&self, prefix: ObjectKey) -> impl Iterator<Item = (&ObjectKey, &Value)> {
+        let named = self
+            .objects
+            .range(prefix.clone()..)
+            .take_while(move |(key, _)| key.starts_with(&prefix));
         named.map(|(key, object)| (key, &*object.value))
     }
 

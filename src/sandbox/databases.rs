@@ -29,7 +29,9 @@ use crate::plan::identity::{self, Members};
 /// The process a database runs in a pod, and its container.
 fn runs(pod: &Value) -> Option<(ProcessKind, &Value)> {
     list(pod, "/spec/containers").iter().find_map(|container| {
-        let has = |name: &str| list(container, "/env").iter().any(|one| text(one, "/name") == name);
+        let names: Vec<&str> =
+            list(container, "/env").iter().map(|one| text(one, "/name")).collect();
+        let has = |name: &str| names.contains(&name);
         Some((ProcessKind::told_by(has)?, container))
     })
 }
@@ -92,8 +94,12 @@ pub(super) fn started(cluster: &mut Cluster, key: &ObjectKey, pod: &Value) {
     let process = Process { data: data_of(cluster, key, pod), ..process };
     let now = cluster.clock_ms;
     let id = cluster.next_uid();
-    let founded = || Simulated::new(&process, &id, "sandbox");
-    cluster.databases.entry(name).or_insert_with(founded).member_up(&process, now);
+    if !cluster.databases.contains_key(&name) {
+        cluster.databases.insert(name.clone(), Simulated::new(&process, &id, "sandbox"));
+    }
+    if let Some(sim) = cluster.databases.get_mut(&name) {
+        sim.member_up(&process, now);
+    }
 }
 
 /// A pod's containers ended. Its name still leads there.
@@ -304,9 +310,8 @@ fn serving<'a>(
 ) -> impl Iterator<Item = (&'a ObjectKey, &'a Value)> {
     let wanted = json!(scope.labels);
     let answers_early = driver(scope.engine).answers_before_ready();
-    cluster.of_kind(Kind::Pod).filter(move |(key, pod)| {
-        key.namespace.as_deref() == Some(&scope.namespace)
-            && has_all(values::at(pod, "/metadata/labels"), &wanted)
+    cluster.with_prefix(scope.pod_prefix()).filter(move |(_, pod)| {
+        has_all(values::at(pod, "/metadata/labels"), &wanted)
             && (is_ready(pod) || answers_early && !leaving(pod))
             && scope.answers(pod)
     })
@@ -319,9 +324,7 @@ pub(super) fn part(cluster: &mut Cluster) {
         return;
     }
     let now = cluster.clock_ms;
-    for sim in cluster.databases.values_mut() {
-        sim.finish_due(now);
-    }
+    cluster.databases.change_each(|sim| sim.finish_due(now));
     // It is looked for at each moment that passes: those who stay are not asked who they are.
     let parting: BTreeSet<String> =
         cluster.databases.values().flat_map(Simulated::parting_hosts).map(str::to_owned).collect();
@@ -357,7 +360,7 @@ pub(super) fn forget_the_gone(cluster: &mut Cluster) {
             }
         }
     }
-    if cluster.databases.keys().any(|name| !left.contains(name)) {
-        cluster.databases.retain(|name, _| left.contains(name));
+    for name in cluster.databases.clone().keys().filter(|name| !left.contains(*name)) {
+        cluster.databases.remove(name);
     }
 }

@@ -37,8 +37,8 @@ fn step(cluster: &mut Cluster, key: &ObjectKey, job: &Value) {
         cluster.set_status(key, &["startTime"], json!(cluster.timestamp()));
         return;
     }
-    let is_its = |_: &ObjectKey, pod: &Value| owner_uid(pod) == uid(job);
-    let pods = cluster.keys_where(Kind::Pod, is_its);
+    let pods = cluster.with_prefix(key.pod_prefix()).filter(|(_, pod)| owner_uid(pod) == uid(job));
+    let pods: Vec<ObjectKey> = pods.map(|(pod, _)| pod.clone()).collect();
     let phase = |pod: &ObjectKey| cluster.get(pod).map_or("", |pod| text(pod, "/status/phase"));
     let failed = pods.iter().filter(|pod| phase(pod) == "Failed").count();
     if pods.iter().any(|pod| phase(pod) == "Succeeded") {

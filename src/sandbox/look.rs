@@ -28,11 +28,16 @@ pub(super) fn look(cluster: &Cluster, scope: &Scope, views: &Views) -> Result<Ob
     if scope.machines {
         cluster.of_kind(Kind::Node).for_each(|(key, _)| show(cluster, key, &mut seen));
     }
+    for prefix in scope.prefixes() {
+        cluster.with_prefix(prefix).for_each(|(key, _)| show(cluster, key, &mut seen));
+    }
     for key in &scope.gets {
         show(cluster, key, &mut seen);
     }
-    let now = cluster.timestamp().parse().unwrap_or(Timestamp::UNIX_EPOCH);
-    seen.expiring = certificates::due(&seen.objects, now);
+    if seen.of_kind(Kind::Secret).next().is_some() {
+        let now = cluster.timestamp().parse().unwrap_or(Timestamp::UNIX_EPOCH);
+        seen.expiring = certificates::due(&seen.objects, now);
+    }
     if let Some(namespace) = &scope.events_in {
         seen.events = events(cluster, namespace);
     }

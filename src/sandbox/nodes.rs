@@ -1,5 +1,7 @@
 //! The simulated machines, and how a pod comes up and goes down on one: pull, prepare, run, stop.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, PodLife, Stage, leaving, uid};
@@ -116,9 +118,11 @@ fn readiness(is_ready: bool) -> Value {
 
 /// As the garbage collector of pods does some 40 s after a Node is gone; here, at once.
 fn forget_pods_of_machines_that_are_gone(cluster: &mut Cluster) {
+    let nodes: BTreeSet<&str> =
+        cluster.of_kind(Kind::Node).map(|(key, _)| key.name.as_str()).collect();
     let is_lost = |_: &ObjectKey, pod: &Value| {
         let node = text(pod, "/spec/nodeName");
-        !node.is_empty() && cluster.get(&ObjectKey::global(Kind::Node, node)).is_none()
+        !node.is_empty() && !nodes.contains(node)
     };
     for key in cluster.keys_where(Kind::Pod, is_lost) {
         vanished(cluster, &key);

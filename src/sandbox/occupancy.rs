@@ -1,6 +1,6 @@
 //! Who is where: what one pass of the scheduler knows of the pods on each node, kept true as it places more.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -10,7 +10,7 @@ use super::quantities::milli;
 use super::selectors::{domain, selects};
 use super::stateful_sets::owner_uid;
 use super::values::{at, list, text};
-use crate::object::{Kind, ObjectKey};
+use crate::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use crate::observed::LiveObject;
 
 /// Whom a pod does not suffer beside it.
@@ -21,29 +21,37 @@ pub(super) const ENEMIES: &str =
 #[derive(Default)]
 pub(super) struct Occupancy {
     nodes: BTreeMap<String, Taken>,
-    /// Pods that are not on their way out, of which neighbours are counted.
-    staying: Vec<(Option<String>, Arc<LiveObject>)>,
-    counts: Vec<Count>,
-    enmities: Vec<Count>,
+    /// How many pods each controller has on each node, by the controller's uid.
+    owners: BTreeMap<String, BTreeMap<String, usize>>,
+    /// All nodes: first by their pods of `owner`, then by all their pods.
+    ranking: BTreeSet<(usize, usize, String)>,
+    /// The controller whose pods are being placed.
+    owner: String,
+    /// Pods that are not on their way out, of which neighbours are counted; by cluster.
+    staying: BTreeMap<String, Vec<StayingPod>>,
+    counts: Counts,
+    enmities: Counts,
 }
+
+/// A pod with its namespace.
+type StayingPod = (Option<String>, Arc<LiveObject>);
+
+/// Counts by the cluster that their selectors name, or [`ANY`]: a pod is not held against the selectors of all clusters.
+type Counts = BTreeMap<String, Vec<Count>>;
+
+/// In the place of a cluster that is not named.
+const ANY: &str = "";
 
 /// What the pods of one node take of it.
 #[derive(Default)]
 pub(super) struct Taken {
     /// How many there are.
     pub(super) pods: usize,
-    /// How many of them are whose, by the uid of the controller that made them.
-    owners: BTreeMap<String, usize>,
     cpu: i128,
     memory: i128,
 }
 
 impl Taken {
-    /// How many of the pods have this owner.
-    pub(super) fn of_owner(&self, uid: &str) -> usize {
-        self.owners.get(uid).copied().unwrap_or(0)
-    }
-
     /// What the pods ask for together, in thousandths.
     pub(super) fn requests(&self, resource: &str) -> i128 {
         if resource == "cpu" { self.cpu } else { self.memory }
@@ -51,8 +59,10 @@ impl Taken {
 }
 
 /// Which of the counts that are kept.
-#[derive(Clone, Copy)]
-pub(super) struct Counted(usize);
+pub(super) struct Counted {
+    cluster: String,
+    place: usize,
+}
 
 /// Pods of a namespace that a selector means, counted by a label of the nodes they are on.
 struct Count {
@@ -71,7 +81,37 @@ impl Occupancy {
                 all.add(cluster, &key, pod);
             }
         }
+        all.ranking = cluster.of_kind(Kind::Node).map(|(key, _)| all.rank(&key.name)).collect();
         all
+    }
+
+    /// Ranks the nodes for a pod of this controller.
+    pub(super) fn rank_for(&mut self, owner: &str) {
+        if self.owner == owner {
+            return;
+        }
+        let used = [&self.owner, owner].into_iter().filter_map(|owner| self.owners.get(owner));
+        let mut ranks: Vec<_> = used.flat_map(BTreeMap::keys).map(|node| self.rank(node)).collect();
+        ranks.retain(|rank| self.ranking.remove(rank));
+        owner.clone_into(&mut self.owner);
+        for (_, _, node) in ranks {
+            self.ranking.insert(self.rank(&node));
+        }
+    }
+
+    fn rank(&self, node: &str) -> (usize, usize, String) {
+        let own = self.owners.get(&self.owner).and_then(|nodes| nodes.get(node));
+        (own.copied().unwrap_or(0), self.on(node).map_or(0, |taken| taken.pods), node.to_owned())
+    }
+
+    /// All nodes: first those with the fewest pods of the controller they were ranked for, then with the fewest of all.
+    pub(super) fn emptiest_first<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+    ) -> impl Iterator<Item = &'a Value> {
+        self.ranking
+            .iter()
+            .filter_map(|(_, _, name)| cluster.get(&ObjectKey::global(Kind::Node, name)))
     }
 
     /// What is taken of a node.
@@ -83,24 +123,38 @@ impl Occupancy {
     pub(super) fn add(&mut self, cluster: &Cluster, key: &ObjectKey, pod: Arc<LiveObject>) {
         let value = &pod.value;
         let node = text(value, "/spec/nodeName");
+        let is_ranked = self.ranking.remove(&self.rank(node));
         let taken = self.nodes.entry(node.to_owned()).or_default();
         taken.pods += 1;
-        *taken.owners.entry(owner_uid(value).to_owned()).or_default() += 1;
+        let of_owner = self.owners.entry(owner_uid(value).to_owned()).or_default();
+        *of_owner.entry(node.to_owned()).or_default() += 1;
         taken.cpu += requests(value, "cpu");
         taken.memory += requests(value, "memory");
+        if is_ranked {
+            self.ranking.insert(self.rank(node));
+        }
         if leaving(value) {
             return;
         }
-        for count in &mut self.counts {
-            count.see(cluster, &key.namespace, value);
+        for of in places_of(value) {
+            for count in self.counts.get_mut(of).into_iter().flatten() {
+                count.see(cluster, &key.namespace, value);
+            }
         }
         for term in list(value, ENEMIES) {
             let (label, selector) = (text(term, "/topologyKey"), at(term, "/labelSelector"));
             let asked = (&key.namespace, label, selector);
-            let (place, _) = place_in(&mut self.enmities, asked);
-            self.enmities[place].note(cluster, node);
+            let counts =
+                self.enmities.entry(cluster_in(selector, "/matchLabels").to_owned()).or_default();
+            let (place, _) = place_in(counts, asked);
+            counts[place].note(cluster, node);
         }
-        self.staying.push((key.namespace.clone(), pod));
+        for of in places_of(value) {
+            self.staying
+                .entry(of.to_owned())
+                .or_default()
+                .push((key.namespace.clone(), Arc::clone(&pod)));
+        }
     }
 
     /// Counts the pods of a namespace that a selector means, by a label of the nodes they are on.
@@ -109,18 +163,20 @@ impl Occupancy {
         cluster: &Cluster,
         asked: (&Option<String>, &str, &Value),
     ) -> Counted {
-        let (place, is_new) = place_in(&mut self.counts, asked);
+        let of = cluster_in(asked.2, "/matchLabels");
+        let counts = self.counts.entry(of.to_owned()).or_default();
+        let (place, is_new) = place_in(counts, asked);
         if is_new {
-            for (namespace, pod) in &self.staying {
-                self.counts[place].see(cluster, namespace, &pod.value);
+            for (namespace, pod) in self.staying.get(of).into_iter().flatten() {
+                counts[place].see(cluster, namespace, &pod.value);
             }
         }
-        Counted(place)
+        Counted { cluster: of.to_owned(), place }
     }
 
     /// How many of them are where the label has this value.
-    pub(super) fn in_domain(&self, Counted(place): Counted, domain: &str) -> usize {
-        let count = self.counts.get(place);
+    pub(super) fn in_domain(&self, counted: &Counted, domain: &str) -> usize {
+        let count = self.counts.get(&counted.cluster).and_then(|counts| counts.get(counted.place));
         count.and_then(|count| count.by_domain.get(domain)).copied().unwrap_or(0)
     }
 
@@ -131,12 +187,24 @@ impl Occupancy {
         pod: &Value,
         node: &Value,
     ) -> bool {
-        let mut theirs = self.enmities.iter().filter(|one| one.namespace == *namespace);
+        let theirs = places_of(pod).filter_map(|of| self.enmities.get(of)).flatten();
+        let mut theirs = theirs.filter(|one| one.namespace == *namespace);
         theirs.any(|one| {
             domain(node, &one.label).is_some_and(|domain| one.by_domain.contains_key(domain))
                 && selects(&one.selector, pod)
         })
     }
+}
+
+/// The cluster that some labels name.
+fn cluster_in<'a>(value: &'a Value, labels: &str) -> &'a str {
+    at(value, labels)[LABEL_CLUSTER].as_str().unwrap_or(ANY)
+}
+
+/// Where the counts are whose selectors may mean a pod.
+fn places_of(pod: &Value) -> impl Iterator<Item = &str> {
+    let own = Some(cluster_in(pod, "/metadata/labels")).filter(|own| *own != ANY);
+    own.into_iter().chain([ANY])
 }
 
 /// The place of a count, and whether it is a new one.

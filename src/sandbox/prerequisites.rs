@@ -47,16 +47,23 @@ impl Prerequisites {
             }
         }
         let pools = || stack.clusters.values().flat_map(|cluster| cluster.pools.values());
-        for Pool { pod, .. } in pools() {
+        let mut filled: BTreeMap<&Labels, usize> = BTreeMap::new();
+        for pool in pools() {
+            *filled.entry(&pool.pod.node_selector).or_default() += machines_of(pool);
+        }
+        let mut seen = BTreeSet::new();
+        for labels in pools().map(|pool| &pool.pod.node_selector).filter(|it| seen.insert(*it)) {
             // Who asks for less may be where these are asked for too.
-            let labels = &pod.node_selector;
-            let may_be_there = |other: &&Pool| {
-                other.pod.node_selector.iter().all(|it| labels.iter().any(|one| one == it))
-            };
-            let wanted = pools().filter(may_be_there).map(machines_of).sum();
+            let may_be_there =
+                |other: &Labels| other.iter().all(|(name, value)| labels.get(name) == Some(value));
+            let wanted = filled
+                .iter()
+                .filter(|(other, _)| may_be_there(other))
+                .map(|(_, machines)| machines)
+                .sum();
             prerequisites.machines.push((labels.clone(), MACHINES_AT_LEAST.max(wanted)));
         }
-        for pool in pools() {
+        for pool in pools().filter(|pool| !pool.pod.node_selector.is_empty()) {
             prerequisites.label_machines_with_volumes(stack, pool);
         }
         prerequisites

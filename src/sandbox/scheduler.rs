@@ -1,11 +1,11 @@
 //! The scheduler: which node takes a pod, or why none does, in the words of the real one.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, leaving};
+use super::free_volumes::FreeVolumes;
 use super::occupancy::{Counted, ENEMIES, Occupancy, requests};
 use super::quantities::milli;
 use super::selectors::{domain, has_all, selects_node, tolerates};
@@ -42,7 +42,7 @@ pub(super) fn run(cluster: &mut Cluster) {
         return;
     }
     let mut occupancy = Occupancy::of(cluster);
-    let free = volumes::free(cluster);
+    let free = FreeVolumes::of(cluster);
     for key in waiting {
         let Some(held) = cluster.shared(&key) else { continue };
         let placing = Placing::new(cluster, &mut occupancy, &free, (&key, &held.value));
@@ -107,7 +107,7 @@ fn sentence(total: usize, refusals: &[Why]) -> String {
 struct Placing<'a> {
     cluster: &'a Cluster,
     occupancy: &'a Occupancy,
-    free: &'a [ObjectKey],
+    free: &'a FreeVolumes,
     key: &'a ObjectKey,
     pod: &'a Value,
     spread: Vec<Spread>,
@@ -127,9 +127,10 @@ impl<'a> Placing<'a> {
     fn new(
         cluster: &'a Cluster,
         occupancy: &'a mut Occupancy,
-        free: &'a [ObjectKey],
+        free: &'a FreeVolumes,
         (key, pod): (&'a ObjectKey, &'a Value),
     ) -> Self {
+        occupancy.rank_for(owner_uid(pod));
         let spread = spreads(cluster, occupancy, key, pod);
         let enemies = list(pod, ENEMIES).iter().map(|term| {
             let label = text(term, "/topologyKey");
@@ -142,26 +143,20 @@ impl<'a> Placing<'a> {
 
     /// The node with the fewest of its kind, then of all pods, of those that take it.
     fn choose(&self) -> Result<(String, Vec<Binding>), String> {
-        let total = self.cluster.of_kind(Kind::Node).count();
+        let total = || self.cluster.of_kind(Kind::Node).count();
         if let Some(why) = volumes::hopeless(self.cluster, self.key, self.pod) {
-            return Err(format!("0/{total} nodes are available: {why}"));
+            return Err(format!("0/{} nodes are available: {why}", total()));
         }
-        let owner = owner_uid(self.pod);
-        let nodes = self.cluster.of_kind(Kind::Node).map(|(node, _)| {
-            let taken = self.occupancy.on(&node.name);
-            let load = taken.map_or((0, 0), |taken| (taken.of_owner(owner), taken.pods));
-            Reverse((load, node))
-        });
-        let mut emptiest_first: BinaryHeap<_> = nodes.collect();
-        let mut refusals: Vec<Why> = Vec::new();
-        while let Some(Reverse((_, name))) = emptiest_first.pop() {
-            let Some(node) = self.cluster.get(name) else { continue };
-            match self.filter(node) {
-                Ok(bindings) => return Ok((name.name.clone(), bindings)),
-                Err(why) => refusals.extend(why),
-            }
-        }
-        Err(sentence(total, &refusals))
+        let nodes = || self.occupancy.emptiest_first(self.cluster);
+        let claim = volumes::static_claim(self.cluster, self.key, self.pod);
+        let has_volumes =
+            |node: &&Value| claim.is_none_or(|claim| !self.free.near(claim, Some(node)).is_empty());
+        let takes = |node| Some((text(node, "/metadata/name").to_owned(), self.filter(node).ok()?));
+        nodes().filter(has_volumes).find_map(takes).ok_or_else(|| {
+            let refusals: Vec<Why> =
+                nodes().filter_map(|node| self.filter(node).err()).flatten().collect();
+            sentence(total(), &refusals)
+        })
     }
 
     /// The filters of the real scheduler in its order; the first that refuses speaks for the node.
@@ -232,7 +227,7 @@ impl<'a> Placing<'a> {
             let Some(here) = domain(node, &spread.label) else {
                 return Some(Why::of_the_node(format!("{UNEVEN} (missing required label)")));
             };
-            let there = self.occupancy.in_domain(spread.counted, here);
+            let there = self.occupancy.in_domain(&spread.counted, here);
             (there as u64 + 1 > spread.at_most).then(|| Why::of_its_pods(UNEVEN))
         })
     }
@@ -241,7 +236,7 @@ impl<'a> Placing<'a> {
     fn enmity(&self, node: &Value) -> Option<Why> {
         let mut own = self.enemies.iter();
         let own = own.any(|(label, counted)| {
-            domain(node, label).is_some_and(|here| self.occupancy.in_domain(*counted, here) > 0)
+            domain(node, label).is_some_and(|here| self.occupancy.in_domain(counted, here) > 0)
         });
         if own {
             return Some(Why::of_its_pods("node(s) didn't match pod anti-affinity rules"));
@@ -265,11 +260,17 @@ fn spreads(
         let asked = (&key.namespace, label, at(constraint, "/labelSelector"));
         let counted = occupancy.neighbours(cluster, asked);
         let honours = text(constraint, "/nodeTaintsPolicy") == "Honor";
-        let eligible = cluster.of_kind(Kind::Node).filter(|(_, node)| {
+        let eligible = occupancy.emptiest_first(cluster).filter(|node| {
             is_asked_for(pod, node) && !(honours && untolerated(pod, node).is_some())
         });
-        let domains = eligible.filter_map(|(_, node)| domain(node, label));
-        let least = domains.map(|domain| occupancy.in_domain(counted, domain)).min();
+        let domains = eligible.filter_map(|node| domain(node, label));
+        let mut least: Option<usize> = None;
+        for there in domains.map(|domain| occupancy.in_domain(&counted, domain)) {
+            least = Some(least.map_or(there, |least| least.min(there)));
+            if there == 0 {
+                break;
+            }
+        }
         let skew = at(constraint, "/maxSkew").as_u64().unwrap_or(1);
         let at_most = least.unwrap_or(0) as u64 + skew;
         Spread { label: label.to_owned(), counted, at_most }

@@ -10,13 +10,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shared<T>(Arc<T>);
 
-impl<T> Shared<T> {
-    /// Whether they still share it: then it is the same without being compared.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
-}
-
 impl<T> Deref for Shared<T> {
     type Target = T;
 

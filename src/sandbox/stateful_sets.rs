@@ -1,6 +1,8 @@
 //! The StatefulSet controller: members in order, one change at a time, as
 //! `pkg/controller/statefulset/stateful_set_control.go` of Kubernetes decides it.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
@@ -60,7 +62,7 @@ fn members(cluster: &Cluster, set: &Value, key: &ObjectKey) -> Vec<(u64, ObjectK
         number.parse::<u64>().ok()
     };
     let mut found: Vec<(u64, ObjectKey)> = cluster
-        .pods_named_after(key)
+        .with_prefix(key.pod_prefix())
         .filter(|(_, value)| owner_uid(value) == uid(set))
         .filter_map(|(pod, _)| Some((ordinal(pod)?, pod.clone())))
         .collect();
@@ -86,7 +88,7 @@ fn adopt(cluster: &mut Cluster, key: &ObjectKey, set: &Value) {
             && !leaving(value)
             && asked.all(|(name, wanted)| labels.get(name) == Some(wanted))
     };
-    let free = cluster.pods_named_after(key).filter(|(pod, value)| is_of(pod, value));
+    let free = cluster.with_prefix(key.pod_prefix()).filter(|(pod, value)| is_of(pod, value));
     let free: Vec<ObjectKey> = free.map(|(pod, _)| pod.clone()).collect();
     for pod in free {
         cluster.change(CONTROLLER, &pod, |pod| {
@@ -296,7 +298,7 @@ fn release(cluster: &mut Cluster) {
 pub(super) fn collect_orphans(cluster: &mut Cluster) {
     release(cluster);
     let owners = [Kind::StatefulSet, Kind::Job].into_iter().flat_map(|kind| cluster.of_kind(kind));
-    let alive: Vec<&str> = owners.map(|(_, owner)| uid(owner)).collect();
+    let alive: BTreeSet<&str> = owners.map(|(_, owner)| uid(owner)).collect();
     let is_orphan = |_: &ObjectKey, pod: &Value| {
         let owner = owner_uid(pod);
         !owner.is_empty() && !alive.contains(&owner) && !leaving(pod)

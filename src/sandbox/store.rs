@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde::Deserialize;
 
@@ -117,7 +117,7 @@ impl Store {
         if self.write(cluster)? <= SMALL {
             return Ok(());
         }
-        let pause = begun.elapsed().saturating_mul(PAUSE).min(Duration::from_secs(5));
+        let pause = begun.elapsed().saturating_mul(PAUSE);
         self.next.set(Some(Instant::now() + pause));
         Ok(())
     }

@@ -9,7 +9,7 @@ use db_engine::simulated::Simulated;
 
 use super::cluster::Cluster;
 use super::databases;
-use super::shared::Shared;
+use super::shared_map::SharedMap;
 use super::trouble::Trouble;
 use crate::object::ObjectKey;
 use crate::observed::{DatabaseScope, DatabaseView, LiveObject};
@@ -22,10 +22,11 @@ pub(super) struct Views(RefCell<Option<Moment>>);
 #[derive(Debug)]
 struct Moment {
     clock_ms: u64,
-    objects: Shared<BTreeMap<ObjectKey, Arc<LiveObject>>>,
-    databases: Shared<BTreeMap<String, Simulated>>,
+    objects: SharedMap<ObjectKey, Arc<LiveObject>>,
+    databases: SharedMap<String, Simulated>,
     trouble: Trouble,
-    said: Vec<(DatabaseScope, DatabaseView)>,
+    /// By cluster.
+    said: BTreeMap<String, (DatabaseScope, DatabaseView)>,
 }
 
 impl Moment {
@@ -35,14 +36,14 @@ impl Moment {
             objects: cluster.objects.clone(),
             databases: cluster.databases.clone(),
             trouble: cluster.trouble.clone(),
-            said: Vec::new(),
+            said: BTreeMap::new(),
         }
     }
 
     fn is_now(&self, cluster: &Cluster) -> bool {
         self.clock_ms == cluster.clock_ms
-            && self.objects.is_same(&cluster.objects)
-            && self.databases.is_same(&cluster.databases)
+            && self.objects.ptr_eq(&cluster.objects)
+            && self.databases.ptr_eq(&cluster.databases)
             && self.trouble == cluster.trouble
     }
 }
@@ -54,13 +55,15 @@ impl Views {
         if !moment.as_ref().is_some_and(|moment| moment.is_now(cluster)) {
             *moment = Some(Moment::of(cluster));
         }
-        let said = moment.as_ref().and_then(|it| it.said.iter().find(|(of, _)| of == scope));
+        let said = moment
+            .as_ref()
+            .and_then(|it| it.said.get(&scope.cluster).filter(|(of, _)| of == scope));
         if let Some((_, view)) = said {
             return view.clone();
         }
         let view = databases::view(cluster, scope);
         if let Some(moment) = moment.as_mut() {
-            moment.said.push((scope.clone(), view.clone()));
+            moment.said.insert(scope.cluster.clone(), (scope.clone(), view.clone()));
         }
         view
     }

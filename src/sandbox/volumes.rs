@@ -1,9 +1,13 @@
 //! Claims and volumes: which fit, binding, provisioning, release, reclaim, growth.
 
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use super::api::claims_of;
 use super::cluster::{Cluster, leaving, uid};
+use super::free_volumes::{FreeVolumes, is_free};
 use super::quantities::milli;
 use super::selectors::selects_node;
 use super::stateful_sets::CONTROLLER;
@@ -22,7 +26,7 @@ pub(super) struct Binding {
 /// How a pod's claims can be met on a node, or why not in the scheduler's words.
 pub(super) fn fit(
     cluster: &Cluster,
-    free: &[ObjectKey],
+    free: &FreeVolumes,
     (pod_key, pod): (&ObjectKey, &Value),
     node: &Value,
 ) -> Result<Vec<Binding>, &'static str> {
@@ -51,6 +55,19 @@ pub(super) fn fit(
         bindings.push(Binding { claim: claim_key, volume });
     }
     Ok(bindings)
+}
+
+/// A claim of a pod that has no volume, and for which no driver makes one.
+pub(super) fn static_claim<'a>(
+    cluster: &'a Cluster,
+    pod_key: &ObjectKey,
+    pod: &Value,
+) -> Option<&'a Value> {
+    claims_of(pod_key, pod).iter().filter_map(|key| cluster.get(key)).find(|claim| {
+        text(claim, "/spec/volumeName").is_empty()
+            && class_of(cluster, claim)
+                .is_some_and(|class| text(class, "/provisioner") == NO_PROVISIONER)
+    })
 }
 
 /// Why no node at all can take a pod with these claims, in the scheduler's words.
@@ -108,7 +125,7 @@ fn capacity(volume: &Value) -> Option<i128> {
 /// The smallest free volume that serves a claim.
 fn find_volume(
     cluster: &Cluster,
-    free: &[ObjectKey],
+    free: &FreeVolumes,
     (claim_key, claim): (&ObjectKey, &Value),
     node: Option<&Value>,
     taken: &[&ObjectKey],
@@ -119,7 +136,8 @@ fn find_volume(
         text(volume, &pointer) == text(claim, &pointer)
     };
     let modes = list(claim, "/spec/accessModes");
-    let volumes = free.iter().filter_map(|key| Some((key, cluster.get(key)?)));
+    let volumes =
+        free.near(claim, node).into_iter().filter_map(|key| Some((key, cluster.get(key)?)));
     let candidates = volumes.filter(|(key, volume)| {
         !taken.contains(key)
             && !leaving(volume)
@@ -132,15 +150,6 @@ fn find_volume(
     });
     let best = candidates.min_by_key(|(key, volume)| (capacity(volume), *key));
     best.map(|(key, _)| key.clone())
-}
-
-/// The volumes no claim has, in order.
-pub(super) fn free(cluster: &Cluster) -> Vec<ObjectKey> {
-    cluster.keys_where(Kind::PersistentVolume, |_, volume| is_free(volume))
-}
-
-fn is_free(volume: &Value) -> bool {
-    matches!(text(volume, "/status/phase"), "Available" | "Pending")
 }
 
 /// Whether a volume is nobody's, or was set aside for this claim.
@@ -220,21 +229,38 @@ pub(super) fn run(cluster: &mut Cluster) {
     for key in cluster.keys_of(Kind::PersistentVolume) {
         settle_volume(cluster, &key);
     }
+    let users = Users::default();
     for key in cluster.keys_of(Kind::PersistentVolumeClaim) {
-        settle_claim(cluster, &key);
+        settle_claim(cluster, &key, &users);
     }
 }
 
-fn settle_claim(cluster: &mut Cluster, key: &ObjectKey) {
+/// The nodes on which pods use each claim; worked out once a pass, and only if that is asked.
+#[derive(Default)]
+struct Users(OnceCell<BTreeMap<ObjectKey, Vec<String>>>);
+
+impl Users {
+    fn nodes(&self, cluster: &Cluster, claim: &ObjectKey) -> &[String] {
+        let all = self.0.get_or_init(|| {
+            let mut all: BTreeMap<ObjectKey, Vec<String>> = BTreeMap::new();
+            for (key, pod) in cluster.of_kind(Kind::Pod) {
+                let node = text(pod, "/spec/nodeName");
+                for claim in claims_of(key, pod).into_iter().filter(|_| !node.is_empty()) {
+                    all.entry(claim).or_default().push(node.to_owned());
+                }
+            }
+            all
+        });
+        all.get(claim).map_or(&[], Vec::as_slice)
+    }
+}
+
+fn settle_claim(cluster: &mut Cluster, key: &ObjectKey, users: &Users) {
     let Some(held) = cluster.shared(key) else { return };
     let claim = &held.value;
     if leaving(claim) {
         // pvc-protection: a claim in use stays until its pod is gone. One that is on no node yet uses none.
-        let uses = |(pod, value): (&ObjectKey, &Value)| {
-            !text(value, "/spec/nodeName").is_empty() && claims_of(pod, value).contains(key)
-        };
-        let used = cluster.of_kind(Kind::Pod).any(uses);
-        if !used {
+        if users.nodes(cluster, key).is_empty() {
             cluster.remove(key);
         }
         return;
@@ -244,7 +270,7 @@ fn settle_claim(cluster: &mut Cluster, key: &ObjectKey) {
     let by_hand = text(class, "/provisioner") == NO_PROVISIONER;
     if text(claim, "/spec/volumeName").is_empty() {
         if immediate {
-            let found = find_volume(cluster, &free(cluster), (key, claim), None, &[]);
+            let found = find_volume(cluster, &FreeVolumes::of(cluster), (key, claim), None, &[]);
             let found = found.or_else(|| if by_hand { None } else { provision(cluster, key) });
             if let Some(volume) = found {
                 bind(cluster, key, &volume);
@@ -254,13 +280,13 @@ fn settle_claim(cluster: &mut Cluster, key: &ObjectKey) {
     }
     // Nobody grows a volume made by hand, though the API takes the wish.
     if !by_hand {
-        grow(cluster, key, claim);
+        grow(cluster, key, claim, users);
     }
 }
 
 /// The driver grows the volume; then the node of the pod that has it mounted, the file system, as
 /// external-resizer and kubelet do. Storage in trouble grows nothing.
-fn grow(cluster: &mut Cluster, key: &ObjectKey, claim: &Value) {
+fn grow(cluster: &mut Cluster, key: &ObjectKey, claim: &Value, users: &Users) {
     let wanted = at(claim, "/spec/resources/requests/storage").clone();
     let asked = milli(wanted.as_str().unwrap_or_default());
     if asked <= milli(text(claim, "/status/capacity/storage")) {
@@ -281,20 +307,15 @@ fn grow(cluster: &mut Cluster, key: &ObjectKey, claim: &Value) {
             "message": "Waiting for user to (re-)start a pod to finish file system resize of volume on node.",
         }]);
         cluster.set_status(key, &["conditions"], pending);
-    } else if is_mounted(cluster, key) {
+    } else if is_mounted(cluster, users.nodes(cluster, key)) {
         cluster.set_status(key, &["capacity", "storage"], wanted);
         cluster.set_status(key, &["conditions"], json!([]));
     }
 }
 
 /// Whether a pod that is on a machine which can be reached has a claim's volume.
-fn is_mounted(cluster: &Cluster, claim: &ObjectKey) -> bool {
-    cluster.of_kind(Kind::Pod).any(|(pod, value)| {
-        let node = text(value, "/spec/nodeName");
-        !node.is_empty()
-            && !cluster.trouble.is_away(node, cluster.clock_ms)
-            && claims_of(pod, value).contains(claim)
-    })
+fn is_mounted(cluster: &Cluster, nodes: &[String]) -> bool {
+    nodes.iter().any(|node| !cluster.trouble.is_away(node, cluster.clock_ms))
 }
 
 fn settle_volume(cluster: &mut Cluster, key: &ObjectKey) {

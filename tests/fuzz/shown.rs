@@ -236,6 +236,7 @@ fn runs(plan: &Plan, text: &str) -> Vec<(&'static str, String)> {
         acquired: owned(),
         renewed: owned(),
         epoch: 1,
+        more_begun: 0,
         begun: [owned()].into(),
     };
     pages.push(("a lock", outcome::held_by(&lock)));

@@ -351,7 +351,7 @@ fn object(bytes: &[u8]) {
         Some(Value::Array(items)) => answers::events(items.clone()),
         _ => Vec::new(),
     };
-    let objects = BTreeMap::from([(key, live)]);
+    let objects = [(key, live)].into_iter().collect();
     status_of(&Observed { objects, events, ..Observed::default() });
 }
 

@@ -16,6 +16,8 @@ mod journeys;
 mod judged;
 mod kills;
 mod kubernetes;
+#[path = "../large/stacks.rs"]
+mod large;
 mod late;
 mod lives;
 mod passwords;
@@ -24,6 +26,7 @@ mod pods;
 mod process;
 mod proxy;
 mod record;
+mod requests;
 mod rights;
 mod sandbox;
 mod stage;

@@ -19,7 +19,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -79,10 +79,15 @@ impl Twin {
     /// Starts to listen and to follow the API server of this kubeconfig, both in the network
     /// namespace of the calling thread.
     pub(crate) fn start(kubeconfig: &Path) -> Self {
+        Self::looking_every(kubeconfig, Duration::from_millis(250))
+    }
+
+    /// The same, with this pause between two looks at the API server while nobody asks a database.
+    pub(crate) fn looking_every(kubeconfig: &Path, period: Duration) -> Self {
         let shared = Arc::new(Shared::begun_now());
         let following = Arc::clone(&shared);
         let kubeconfig = kubeconfig.to_owned();
-        thread::spawn(move || pods::follow(&kubeconfig, &following));
+        thread::spawn(move || pods::follow(&kubeconfig, period, &following));
         for (engine, port) in PORTS {
             let listener = TcpListener::bind(("0.0.0.0", port)).expect("the twin's port is free");
             let listening = Arc::clone(&shared);

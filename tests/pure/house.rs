@@ -93,7 +93,7 @@ fn upward_imports(src: &Path) -> Vec<String> {
 }
 
 /// Who runs the program on a control plane by other rights than those that `tsinfra rbac` prints for the stack at hand.
-const OTHER_RIGHTS: [&str; 9] = [
+const OTHER_RIGHTS: [&str; 10] = [
     // These are about somebody's rights.
     "alone.rs: a_user_without_rights_is_told_which_are_missing",
     "alone.rs: a_missing_right_is_told_before_anything_is_done",
@@ -109,6 +109,8 @@ const OTHER_RIGHTS: [&str; 9] = [
     "late.rs: a_lock_that_is_gone_is_not_made_again",
     // Lives of real pods, which are about the database.
     "plant.rs: start",
+    // It has just these rights, on a control plane of its own.
+    "requests.rs: of",
 ];
 
 /// A journey whose user may do everything would hide a right that is missing.

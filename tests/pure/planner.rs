@@ -26,6 +26,7 @@ mod idle;
 mod interrupted;
 mod kaiwudb_pools;
 mod kaiwudb_split;
+mod large_stacks;
 mod laws;
 mod leaving_in_turn;
 mod locked;

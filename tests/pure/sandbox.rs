@@ -93,7 +93,7 @@ fn live(sandbox: &Sandbox, object: &ObjectKey) -> Option<LiveObject> {
 fn all(sandbox: &Sandbox, kind: Kind) -> Vec<LiveObject> {
     let list = List { kind, namespace: None, labels: [].into() };
     let scope = Scope { lists: vec![list], ..Scope::default() };
-    look(sandbox, &scope).objects.into_values().collect()
+    look(sandbox, &scope).objects.values().cloned().collect()
 }
 
 fn names(sandbox: &Sandbox, kind: Kind) -> Vec<String> {

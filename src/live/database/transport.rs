@@ -13,10 +13,11 @@ use super::Silence;
 use super::tls::Tls;
 use super::told::Told;
 use crate::live::exec;
+use crate::live::listing::{selected, selector};
 use crate::live::port_forward::{self, NotForwarded, forwarded, is_leaving, is_ready};
 use crate::live::request::Link;
-use crate::object::Kind;
-use crate::observed::{DatabaseScope, List};
+use crate::object::{Kind, with_prefix};
+use crate::observed::{DatabaseScope, Objects};
 use crate::wording::with_causes;
 use crate::world::Unseen;
 
@@ -69,11 +70,25 @@ pub(super) async fn transports(
     link: &Link,
     scope: &DatabaseScope,
 ) -> Result<Vec<Transport>, Unseen> {
-    let pods = pods_to_ask(link, scope).await?;
-    Ok(match &scope.url {
+    let pods = selected(link, Kind::Pod, Some(&scope.namespace), &selector(&scope.labels)).await?;
+    Ok(through(scope, pods.items.iter()))
+}
+
+/// The same, where the pods were read with other objects.
+pub(super) fn among(scope: &DatabaseScope, objects: &Objects) -> Vec<Transport> {
+    let pods = with_prefix(objects, scope.pod_prefix()).map(|(_, pod)| pod);
+    through(scope, pods.filter(|pod| pod.has_labels(&scope.labels)).map(|pod| &*pod.value))
+}
+
+/// The ways through those of a cluster's pods that may be asked, in the order of their names.
+fn through<'a>(scope: &DatabaseScope, pods: impl Iterator<Item = &'a Value>) -> Vec<Transport> {
+    let answers_early = driver(scope.engine).answers_before_ready();
+    let is_up = |pod: &Value| is_ready(pod) || answers_early && !is_leaving(pod);
+    let pods = port_forward::names(pods.filter(|pod| is_up(pod) && scope.answers(pod)));
+    match &scope.url {
         Some(url) if !pods.is_empty() => vec![Transport::Url(url.clone())],
         _ => pods.into_iter().map(Transport::Pod).collect(),
-    })
+    }
 }
 
 impl Transport {
@@ -195,18 +210,6 @@ async fn connected(uri: Uri) -> Result<Box<dyn Stream>, String> {
     let secured = secured.map_err(|error| format!("reading whom this machine trusts: {error}"))?;
     let stream = secured.https_or_http().enable_http1().build().call(uri).await;
     stream.map(|stream| Box::new(stream) as Box<dyn Stream>).map_err(|error| with_causes(&*error))
-}
-
-/// Pods that may be asked, by name.
-async fn pods_to_ask(link: &Link, scope: &DatabaseScope) -> Result<Vec<String>, Unseen> {
-    let wanted = List {
-        kind: Kind::Pod,
-        namespace: Some(scope.namespace.clone()),
-        labels: scope.labels.clone(),
-    };
-    let answers_early = driver(scope.engine).answers_before_ready();
-    let is_up = |pod: &Value| is_ready(pod) || answers_early && !is_leaving(pod);
-    port_forward::pods(link, &wanted, |pod| is_up(pod) && scope.answers(pod)).await
 }
 
 #[cfg(test)]

@@ -16,8 +16,7 @@ pub const RECLAIM: &str = "/spec/persistentVolumeReclaimPolicy";
 
 /// The claims of a pool that are there.
 pub fn of_pool<'a>(input: &PlanInput<'a>, set: &ObjectKey) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
-    let claims = input.observed.of_kind(Kind::PersistentVolumeClaim);
-    claims.filter(|(key, _)| key.is_claim_of(set)).collect()
+    input.observed.claims_of(set).collect()
 }
 
 /// The claims of one of its members that are there.
@@ -101,13 +100,7 @@ pub fn released_claim(volume: &LiveObject) -> Option<(ObjectKey, &str)> {
     if volume.text("/spec/claimRef/uid") != Some(uid) {
         return None;
     }
-    Some((claim_of(volume)?, uid))
-}
-
-/// The claim a volume says it is bound to.
-pub fn claim_of(volume: &LiveObject) -> Option<ObjectKey> {
-    let part = |name: &str| volume.text(&format!("/spec/claimRef/{name}"));
-    Some(ObjectKey::within(Kind::PersistentVolumeClaim, part("namespace")?, part("name")?))
+    Some((volume.claim_ref()?, uid))
 }
 
 /// Whether a volume was held for a claim: it belongs to a claim, not to a tier.
@@ -145,7 +138,7 @@ fn has_another_volume(seen: &Observed, key: &ObjectKey, claim: &LiveObject) -> b
     let Some(name) = claim.text("/spec/volumeName") else { return false };
     let since = |live: &LiveObject| live.text("/metadata/creationTimestamp").map(str::to_owned);
     let volume = seen.objects.get(&ObjectKey::global(Kind::PersistentVolume, name));
-    let mut volumes = seen.of_kind(Kind::PersistentVolume);
+    let mut volumes = seen.objects.volumes_for(key);
     volume.is_some_and(|volume| since(volume) >= since(claim))
-        || volumes.any(|(it, live)| it.name != name && claim_of(live).as_ref() == Some(key))
+        || volumes.any(|(it, _)| it.name != name)
 }

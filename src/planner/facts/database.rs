@@ -46,6 +46,18 @@ pub fn live_sets<'a>(
         .filter(move |(_, live)| live.label(LABEL_STACK) == Some(&stack.name))
 }
 
+/// Those of one cluster.
+pub fn live_sets_of<'a>(
+    input: &PlanInput<'a>,
+    cluster: &str,
+) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+    let stack = input.stack;
+    input
+        .observed
+        .sets_of(cluster)
+        .filter(move |(_, live)| live.label(LABEL_STACK) == Some(&stack.name))
+}
+
 /// The database a claim says it is of, if it is not the one of its cluster.
 pub fn of_another_database<'a>(input: &PlanInput<'_>, claim: &'a LiveObject) -> Option<&'a str> {
     let known = known_id(input, claim.label(LABEL_CLUSTER)?)?;

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::desired::preparation;
-use crate::desired::storage::{self, is_called};
+use crate::desired::storage;
 use crate::object::{Kind, LABEL_HOSTNAME, LABEL_STACK, LABEL_TIER, at};
 use crate::observed::{LiveObject, Member, Observed};
 use crate::planner::facts::machines::{self, takes};
@@ -107,8 +107,7 @@ impl<'a> Directory<'a> {
 
 /// The Node of a name, or of a host name.
 pub fn node_of<'a>(observed: &'a Observed, name: &str) -> Option<&'a LiveObject> {
-    let mut nodes = observed.of_kind(Kind::Node);
-    nodes.find(|(key, live)| is_called(key, live, name)).map(|(_, live)| live)
+    observed.objects.nodes_called(name).next().map(|(_, live)| live)
 }
 
 /// Whether the machine a volume is to be on is there and does not run.

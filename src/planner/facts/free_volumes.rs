@@ -92,18 +92,26 @@ pub fn pools_on<'a>(
     input: &PlanInput<'a>,
     tier: &'a Tier,
 ) -> impl Iterator<Item = (&'a Pool, &'a DesiredPool)> + use<'a> {
-    pools(input).filter(|(declared, _)| declared.volumes_from(&tier.name) > 0)
+    let (input, users) = (*input, input.desired.tier_users.get(&tier.name));
+    let pools = users.into_iter().flatten().flat_map(move |name| pools_of(input, name));
+    pools.filter(|(declared, _)| declared.volumes_from(&tier.name) > 0)
 }
 
 /// All pools, each as it is declared and as it is to be.
 pub fn pools<'a>(
     input: &PlanInput<'a>,
 ) -> impl Iterator<Item = (&'a Pool, &'a DesiredPool)> + use<'a> {
-    let (stack, desired) = (input.stack, input.desired);
-    desired.clusters.iter().flat_map(move |(name, cluster)| {
-        let declared = stack.clusters.get(name);
-        cluster.pools.iter().filter_map(move |pool| Some((declared?.pools.get(&pool.name)?, pool)))
-    })
+    let input = *input;
+    input.desired.clusters.keys().flat_map(move |name| pools_of(input, name))
+}
+
+fn pools_of<'a>(
+    input: PlanInput<'a>,
+    cluster: &'a str,
+) -> impl Iterator<Item = (&'a Pool, &'a DesiredPool)> {
+    let declared = input.stack.clusters.get(cluster);
+    let pools = input.desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
+    pools.filter_map(move |pool| Some((declared?.pools.get(&pool.name)?, pool)))
 }
 
 /// The local volumes each member of a pool has, with their tiers.

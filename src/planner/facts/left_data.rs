@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::desired::DesiredPool;
 use crate::inventory::Item;
-use crate::object::{Kind, LABEL_GIVEN_UP, LABEL_TIER, ObjectKey};
+use crate::object::{LABEL_GIVEN_UP, LABEL_TIER, ObjectKey};
 use crate::observed::{DatabaseView, LiveObject};
-use crate::planner::facts::claims::claim_of;
 use crate::planner::facts::{deleted_members, ownership, recycling};
 use crate::planner::input::PlanInput;
 use crate::planner::refusal::{Refusal, flags};
@@ -50,12 +49,9 @@ fn left_by<'a>(input: &PlanInput<'a>, claim: &ObjectKey, item: &Item) -> Option<
     if !item.is_expected() {
         return None;
     }
-    let mut volumes = input.observed.of_kind(Kind::PersistentVolume);
-    let its = volumes.find(|(_, live)| {
-        claim_of(live).as_ref() == Some(claim)
-            && live.text("/spec/claimRef/uid") == Some(&item.uid)
-            && !live.is_leaving()
-    });
+    let mut volumes = input.observed.objects.volumes_for(claim);
+    let its = volumes
+        .find(|(_, live)| live.text("/spec/claimRef/uid") == Some(&item.uid) && !live.is_leaving());
     its.map(|(volume, _)| volume)
 }
 
@@ -128,10 +124,8 @@ pub fn set_aside_again(input: &PlanInput<'_>, claims: &[ObjectKey], them: &str) 
 
 /// The volume a claim that is gone had, if it still has what was on it.
 pub fn last_of<'a>(input: &PlanInput<'a>, claim: &ObjectKey) -> Option<&'a ObjectKey> {
-    let is_its = |live: &LiveObject| {
-        claim_of(live).as_ref() == Some(claim) && live.text("/spec/claimRef/uid").is_some()
-    };
-    let volumes = input.observed.of_kind(Kind::PersistentVolume).filter(|(_, live)| is_its(live));
+    let is_its = |live: &LiveObject| live.text("/spec/claimRef/uid").is_some();
+    let volumes = input.observed.objects.volumes_for(claim).filter(|(_, live)| is_its(live));
     // An earlier claim of that name, of a member that was replaced, may have left one too.
     let known = input.observed.inventory.as_ref().and_then(|record| record.items.get(claim));
     let known = known.map(|item| item.uid.as_str());
@@ -141,10 +135,8 @@ pub fn last_of<'a>(input: &PlanInput<'a>, claim: &ObjectKey) -> Option<&'a Objec
 
 /// Whether somebody has set a volume aside for the next claim of this name.
 pub fn is_set_aside(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
-    let mut volumes = input.observed.of_kind(Kind::PersistentVolume);
-    volumes.any(|(_, live)| {
-        claim_of(live).as_ref() == Some(claim) && live.text("/spec/claimRef/uid").is_none()
-    })
+    let mut volumes = input.observed.objects.volumes_for(claim);
+    volumes.any(|(_, live)| live.text("/spec/claimRef/uid").is_none())
 }
 
 /// Claims by their names.

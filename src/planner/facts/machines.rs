@@ -4,7 +4,7 @@ use db_engine::cluster::Role;
 use serde_json::{Value, json};
 
 use crate::desired::DesiredPool;
-use crate::desired::storage::{self, is_called};
+use crate::desired::storage;
 use crate::object::{Kind, ObjectKey, at};
 use crate::observed::LiveObject;
 use crate::planner::facts::claims;
@@ -94,10 +94,9 @@ pub fn machine_state(input: &PlanInput<'_>, pod: &LiveObject) -> MachineState {
 }
 
 /// Whether a machine is away, or not there any more; where none was looked at, nobody knows.
-fn is_away(input: &PlanInput<'_>, is_it: impl Fn(&ObjectKey, &LiveObject) -> bool) -> bool {
-    let mut nodes = input.observed.of_kind(Kind::Node).peekable();
-    let are_seen = nodes.peek().is_some();
-    are_seen && !nodes.any(|(key, live)| is_it(key, live) && live.is_ready())
+fn is_away(input: &PlanInput<'_>, machine: &str) -> bool {
+    let are_seen = input.observed.of_kind(Kind::Node).next().is_some();
+    are_seen && !input.observed.objects.nodes_called(machine).any(|(_, live)| live.is_ready())
 }
 
 /// Whether the volume of a claim is on a machine that is gone.
@@ -110,7 +109,7 @@ pub fn is_volume_away(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
 /// Whether a volume is bound to a machine that is away, or not there any more.
 pub fn is_on_a_machine_away(input: &PlanInput<'_>, volume: &Value) -> bool {
     let machine = storage::machine_of(volume);
-    machine.is_some_and(|machine| is_away(input, |key, live| is_called(key, live, machine)))
+    machine.is_some_and(|machine| is_away(input, machine))
 }
 
 /// Whether a member is gone with its machine: that of its pod, or that of a volume it has. One whose volume is not bound

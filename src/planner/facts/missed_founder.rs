@@ -4,7 +4,7 @@ use db_engine::cluster::Content;
 use db_engine::drivers::driver;
 
 use crate::desired::DesiredCluster;
-use crate::object::{Kind, LABEL_CLUSTER, ObjectKey};
+use crate::object::ObjectKey;
 use crate::observed::LiveObject;
 use crate::planner::facts::missing_volumes::is_bound;
 use crate::planner::facts::{self, claims, founder, left_data, ownership};
@@ -12,10 +12,9 @@ use crate::planner::input::PlanInput;
 
 /// Whether a StatefulSet of a cluster's ConfigNodes is there, beside one.
 pub fn others_vote(input: &PlanInput<'_>, cluster: &str, beside: Option<&ObjectKey>) -> bool {
-    input.observed.of_kind(Kind::StatefulSet).any(|(key, live)| {
+    input.observed.sets_of(cluster).any(|(key, live)| {
         Some(key) != beside
             && ownership::is_ours(input.stack, input.observed, key, live)
-            && live.label(LABEL_CLUSTER) == Some(cluster)
             && facts::members::is_control(live)
     })
 }

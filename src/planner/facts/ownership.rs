@@ -41,11 +41,26 @@ pub fn may_touch(stack: &Stack, observed: &Observed, key: &ObjectKey, live: &Liv
 pub fn owned<'a>(
     input: &PlanInput<'a>,
 ) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
-    let (stack, observed) = (input.stack, input.observed);
-    observed.objects.iter().filter(move |(key, live)| {
-        is_ours(stack, observed, key, live)
-            && !matches!(key.kind, Kind::Pod | Kind::Job | Kind::Node | Kind::Namespace)
-    })
+    let input = *input;
+    input.observed.objects.iter().filter(move |(key, live)| is_owned(&input, key, live))
+}
+
+/// Those of them that are of one cluster.
+pub fn owned_by_cluster<'a>(
+    input: &PlanInput<'a>,
+    cluster: &str,
+) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+    let input = *input;
+    input
+        .observed
+        .objects
+        .of_cluster(cluster)
+        .filter(move |(key, live)| is_owned(&input, key, live))
+}
+
+fn is_owned(input: &PlanInput<'_>, key: &ObjectKey, live: &LiveObject) -> bool {
+    !matches!(key.kind, Kind::Pod | Kind::Job | Kind::Node | Kind::Namespace)
+        && is_ours(input.stack, input.observed, key, live)
 }
 
 /// The clusters of which a StatefulSet or a claim is left, some of them several times.
@@ -61,9 +76,8 @@ pub fn pods_of_cluster<'a>(
     cluster: &str,
 ) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> {
     let stack = &input.stack.name;
-    input.observed.of_kind(Kind::Pod).filter(move |(_, pod)| {
-        pod.label(LABEL_STACK) == Some(stack) && pod.label(LABEL_CLUSTER) == Some(cluster)
-    })
+    let all = input.observed.objects.of_cluster(cluster);
+    all.filter(move |(key, pod)| key.kind == Kind::Pod && pod.label(LABEL_STACK) == Some(stack))
 }
 
 /// What can be let go: what the stack owns, and what an interrupted letting go has left half done.
@@ -96,10 +110,8 @@ pub fn releasable<'a>(
 /// taking a table out of the file does not take the protection with it.
 pub fn is_protected(input: &PlanInput<'_>, cluster: &str) -> bool {
     let declared = input.stack.clusters.get(cluster).is_some_and(|cluster| cluster.protect);
-    let live = owned(input).any(|(_, live)| {
-        live.label(LABEL_CLUSTER) == Some(cluster)
-            && live.annotation(ANNOTATION_PROTECT) == Some("true")
-    });
+    let live = owned_by_cluster(input, cluster)
+        .any(|(_, live)| live.annotation(ANNOTATION_PROTECT) == Some("true"));
     let recorded = input.observed.inventory.as_ref().is_some_and(|inventory| {
         inventory.clusters.get(cluster).is_some_and(|record| record.protect)
     });

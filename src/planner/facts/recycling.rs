@@ -4,7 +4,6 @@ use crate::desired::preparation;
 use crate::object::{Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey};
 use crate::observed::{DatabaseView, LiveObject};
 use crate::plan::volume::to_purge_with;
-use crate::planner::facts::claims::claim_of;
 use crate::planner::facts::{machines, ownership};
 use crate::planner::input::PlanInput;
 use crate::stack::{Recycle, Tier, is_within};
@@ -18,7 +17,7 @@ pub fn unfit(input: &PlanInput<'_>, tier: &Tier, key: &ObjectKey) -> Option<Stri
     let there = preparation::directory(&live.value);
     let is_asked_for = there.is_some() && there == preparation::directory(&desired.manifest);
     let is_inside = |outer: &String| there.as_ref().is_some_and(|it| is_within(outer, &it.path));
-    let Some(claim) = claim_of(live) else { return Some("it names no claim".to_owned()) };
+    let Some(claim) = live.claim_ref() else { return Some("it names no claim".to_owned()) };
     if tier.recycle != Recycle::Scrub {
         Some("its tier does not say recycle = \"scrub\"".to_owned())
     } else if !ownership::is_ours(input.stack, input.observed, key, live) {

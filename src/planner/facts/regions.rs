@@ -19,7 +19,6 @@ use db_engine::placement::fill::{self, Wanted};
 use db_engine::placement::layout::{Duty, Layout, Member};
 
 use crate::desired::{Desired, DesiredCluster, DesiredPool, members};
-use crate::object::{Kind, LABEL_CLUSTER};
 use crate::observed::{DatabaseView, Observed};
 use crate::plan::region_impact::RegionImpact;
 use crate::planner::facts::members::ordinal_of;
@@ -43,12 +42,7 @@ pub fn asks_for_holdings(
         let live = observed.objects.get(&pool.set).and_then(|live| live.number("/spec/replicas"));
         pool.role.stores() && live.unwrap_or(0) != i64::from(pool.replicas())
     };
-    let ends = |name: &str| {
-        let mut sets = observed.of_kind(Kind::StatefulSet);
-        sets.any(|(key, live)| {
-            live.label(LABEL_CLUSTER) == Some(name) && desired.pool_of(key).is_none()
-        })
-    };
+    let ends = |name: &str| observed.sets_of(name).any(|(key, _)| desired.pool_of(key).is_none());
     let fills = |name: &str| {
         let pools = stack.clusters.get(name).into_iter().flat_map(|cluster| cluster.pools.values());
         pools.into_iter().any(|pool| pool.scale_out != ScaleOut::None)

@@ -36,9 +36,7 @@ fn is_same(input: &PlanInput<'_>, (was, old): (&str, &Value), (is, new): (&str, 
     let there = input.observed.of_kind(Kind::PersistentVolume);
     let there = there.filter(|(_, live)| live.label(LABEL_TIER) == Some(was));
     let there = directories(there.map(|(_, live)| &*live.value).collect());
-    let wanted_volumes = input.desired.objects.iter().filter(|(key, object)| {
-        key.kind == Kind::PersistentVolume && tier_of(&object.manifest) == Some(is)
-    });
+    let wanted_volumes = input.desired.volumes_of(is);
     let asked = directories(wanted_volumes.map(|(_, object)| &object.manifest).collect());
     OF_A_CLASS.iter().all(|field| live.get(field) == wanted.get(field))
         && (asked.is_empty() || asked.iter().any(|directory| there.contains(directory)))

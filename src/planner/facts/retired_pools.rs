@@ -28,15 +28,16 @@ pub fn pools(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> Vec
         Kind::PersistentVolume => claims::is_held_for_a_claim(key, live),
         _ => false,
     };
-    // Whose an object is takes longer to say than of which cluster, and is asked for each cluster.
-    let of_cluster = input.observed.objects.iter().filter(|(key, live)| {
-        is_of(key, live)
-            && live.label(LABEL_CLUSTER) == Some(name)
-            && ownership::is_ours(input.stack, input.observed, key, live)
-    });
-    let labels = of_cluster.filter_map(|(_, live)| live.label(LABEL_POOL));
-    let undeclared: BTreeSet<&str> =
-        labels.filter(|pool| !cluster.pools.iter().any(|it| it.name == *pool)).collect();
+    let undeclared =
+        input.observed.objects.of_cluster(name).filter(|(key, live)| is_of(key, live)).filter_map(
+            |(key, live)| {
+                let pool = live.label(LABEL_POOL)?;
+                let is_declared = cluster.pools.iter().any(|it| it.name == pool);
+                (!is_declared && ownership::is_ours(input.stack, input.observed, key, live))
+                    .then_some(pool)
+            },
+        );
+    let undeclared: BTreeSet<&str> = undeclared.collect();
     undeclared.into_iter().filter_map(|pool| retired(input, name, pool)).collect()
 }
 

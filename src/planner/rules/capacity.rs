@@ -1,6 +1,8 @@
 //! Members that no machine can hold: Kubernetes takes their pods, and finds no place for them. It is told and not
 //! refused, since a larger machine may join once they wait (cluster autoscalers add them so).
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use crate::desired::Desired;
@@ -23,14 +25,14 @@ pub fn asks_for_machines(stack: &Stack, desired: &Desired, observed: &Observed) 
 /// Tells of pools whose new members are too large for each machine they may go to.
 pub fn tell(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let newcomers = newcomers(input.stack, input.desired, input.observed);
+    let sets: BTreeSet<_> = newcomers.iter().map(|it| it.set).collect();
     for (declared, pool) in free_volumes::pools(input) {
-        if !newcomers.iter().any(|it| *it.set == pool.set) {
+        if !sets.contains(&pool.set) {
             continue;
         }
         let machines = input.observed.of_kind(Kind::Node).map(|(_, machine)| machine);
         let open = machines.filter(|machine| why_closed(machine, &declared.pod).is_none());
-        let rooms: Vec<MachineRoom> = open.filter_map(MachineRoom::of).collect();
-        if let Some(why) = too_large(declared, &rooms)
+        if let Some(why) = too_large(declared, open.filter_map(MachineRoom::of))
             && let Some((cluster, _, _)) = input.desired.pool_of(&pool.set)
         {
             plan.note_of([&pool.set], format!(
@@ -59,13 +61,13 @@ impl MachineRoom {
 }
 
 /// Why none of these machines has room for a member, if there are any and none has.
-fn too_large(pool: &Pool, rooms: &[MachineRoom]) -> Option<String> {
+fn too_large(pool: &Pool, rooms: impl Iterator<Item = MachineRoom>) -> Option<String> {
     let (cpu, memory) = (pool.cpu.milli(), pool.memory.bytes());
+    let too_small =
+        |room: MachineRoom| (cpu > room.cpu_milli || memory > room.memory).then_some(room);
+    let rooms: Vec<MachineRoom> = rooms.map(too_small).collect::<Option<_>>()?;
     let most_cpu = rooms.iter().map(|room| room.cpu_milli).max()?;
     let most_memory = rooms.iter().map(|room| room.memory).max()?;
-    if rooms.iter().any(|room| cpu <= room.cpu_milli && memory <= room.memory) {
-        return None;
-    }
     let asks = |wanted: String, most: String| {
         format!("it needs {wanted}, and the largest machine offers {most} to pods")
     };

@@ -20,8 +20,7 @@ pub fn check(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         let Some(key) = driver(cluster.engine).insecure_key() else { continue };
         let Some(runs_with) = running(input, cluster) else { continue };
         // None of them may go on, or those that start would be turned away.
-        let all = input.observed.of_kind(Kind::StatefulSet);
-        let all = all.filter(|(_, set)| set.label(LABEL_CLUSTER) == Some(cluster.name.as_str()));
+        let all = input.observed.sets_of(&cluster.name);
         let sets: Vec<&str> = all.map(|(key, _)| key.name.as_str()).collect();
         let secret = desired::key(input.stack, cluster);
         let address = input.stack.cluster_address(&cluster.name);

@@ -52,9 +52,8 @@ pub fn protection(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str) {
 
 /// What else the end of a cluster does, as the end of a sentence.
 fn what_becomes_of_its_data(input: &PlanInput<'_>, cluster: &str) -> String {
-    let claims = ownership::owned(input).filter(|(key, live)| {
-        key.kind == Kind::PersistentVolumeClaim && live.label(LABEL_CLUSTER) == Some(cluster)
-    });
+    let claims = ownership::owned_by_cluster(input, cluster)
+        .filter(|(key, _)| key.kind == Kind::PersistentVolumeClaim);
     let (mut deleted, mut is_kept) = (0_u64, false);
     for (_, claim) in claims {
         match claims::fate(input, claim) {

@@ -18,7 +18,7 @@ pub fn members(
     plan: &Plan,
     (selection, parts): (&Selection, &Parts),
 ) -> Vec<String> {
-    let mut missing = BTreeSet::new();
+    let (mut missing, touched) = (BTreeSet::new(), Touched::by(plan));
     for (name, cluster) in &input.desired.clusters {
         let topology = match input.observed.databases.get(name) {
             Some(DatabaseView::Seen(topology)) => Some(topology),
@@ -32,8 +32,9 @@ pub fn members(
                 live.is_some_and(LiveObject::serves)
                     && topology.is_none_or(|topology| topology.running(address).is_ok())
             };
-            let is_seen_to =
-                |address: &String| plan.steps.values().any(|it| sees_to(it, &pool.set, address));
+            let is_seen_to = |address: &String| {
+                touched.objects.contains(&pool.set) || touched.names.contains(host(address))
+            };
             let idle = pool.addresses.iter().filter(|it| !serves(it) && !is_seen_to(it));
             missing.extend(idle.map(|address| host(address).to_owned()));
         }
@@ -53,14 +54,32 @@ pub fn members(
     missing.into_iter().collect()
 }
 
-/// Whether a step changes a member's StatefulSet or pod, or waits until the member is there.
-fn sees_to(step: &Step, set: &ObjectKey, address: &String) -> bool {
-    let is_its = |object: &ObjectKey| object == set || object.name == host(address);
-    step.action.object().is_some_and(is_its)
-        || match &step.until {
-            Until::Rolled { object, .. } => object == set,
-            Until::Joined { addresses, .. } => addresses.contains(address),
-            Until::Back { object, .. } | Until::Restarted { object, .. } => is_its(object),
-            _ => false,
+/// What the steps of a plan change or wait for.
+#[derive(Default)]
+struct Touched<'a> {
+    objects: BTreeSet<&'a ObjectKey>,
+    /// The names of those objects, and of members that are to join.
+    names: BTreeSet<&'a str>,
+}
+
+impl<'a> Touched<'a> {
+    fn by(plan: &'a Plan) -> Self {
+        let mut touched = Self::default();
+        for step in plan.steps.values() {
+            touched.objects.extend(step.action.object());
+            match &step.until {
+                Until::Joined { addresses, .. } => {
+                    touched.names.extend(addresses.iter().map(|it| host(it)))
+                }
+                Until::Rolled { object, .. }
+                | Until::Back { object, .. }
+                | Until::Restarted { object, .. } => {
+                    touched.objects.insert(object);
+                }
+                _ => {}
+            }
         }
+        touched.names.extend(touched.objects.iter().map(|object| object.name.as_str()));
+        touched
+    }
 }

@@ -129,10 +129,8 @@ fn undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, desired: 
         return;
     }
     let mut left: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (key, live) in ownership::owned(input) {
-        let of_cluster = key.kind == Kind::PersistentVolumeClaim
-            && live.label(LABEL_CLUSTER) == Some(name)
-            && !live.is_leaving();
+    for (key, live) in ownership::owned_by_cluster(input, name) {
+        let of_cluster = key.kind == Kind::PersistentVolumeClaim && !live.is_leaving();
         let (true, Some(pool)) = (of_cluster, live.label(LABEL_POOL)) else { continue };
         let is_declared = desired.pools.iter().any(|declared| declared.name == pool);
         let has_a_set = key

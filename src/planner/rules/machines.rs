@@ -15,7 +15,11 @@ pub fn check(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         let addresses: BTreeSet<String> =
             local.iter().map(|it| input.stack.tier_address(&it.tier).to_string()).collect();
         let is_refused = plan.blocked.iter().any(|it| addresses.contains(&it.address));
-        if !local.is_empty() && !is_refused {
+        let mut claims = (0..pool.replicas()).flat_map(|ordinal| pool.claims_of(ordinal));
+        if !local.is_empty()
+            && !is_refused
+            && claims.any(|claim| free_volumes::is_without_volume(input, &claim))
+        {
             let search = Search::over(input, (declared, pool), local, free_volumes::free);
             if let Some(refusal) = search.lacking_room(&addresses) {
                 plan.refuse(&pool.set, Rule::Volumes, refusal);

@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use db_engine::database_change::Fact;
 use db_engine::drivers::driver;
 use db_engine::engine::host;
 
 use crate::desired::members;
 use crate::observed::DatabaseView;
-use crate::plan::step::{Step, Until};
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
 use crate::stack::{Cluster, Pool};
@@ -69,12 +67,8 @@ fn changes<'a>(
     plan: &'a PlanDraft,
     (cluster, called): (&str, &str),
 ) -> BTreeMap<&'a str, (u64, u64)> {
-    let is_move = |step: &Step| match &step.until {
-        Until::Shown { cluster: of, fact: Fact::Held { .. } } => of == cluster,
-        _ => false,
-    };
     let mut changes: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
-    if !plan.steps.values().any(is_move) {
+    if !plan.moves.contains_key(cluster) {
         return changes;
     }
     let its = plan.impacts.iter().filter(|impact| impact.cluster == called);

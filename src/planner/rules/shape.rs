@@ -174,8 +174,7 @@ pub fn founder(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str) -> bo
     let Some(declared) = input.stack.clusters.get(cluster) else { return false };
     let Some(variable) = driver(declared.engine).founder_variable() else { return false };
     let wanted = members::spec(input.stack, declared).seed_host;
-    let named =
-        database::live_sets(input).filter(|(_, live)| live.label(LABEL_CLUSTER) == Some(cluster));
+    let named = database::live_sets_of(input, cluster);
     let named = named.filter_map(|(_, live)| {
         let env = at(&live.value, "/spec/template/spec/containers/0/env")?.as_array()?;
         let first = env.iter().find(|it| it["name"] == variable)?["value"].as_str()?;
@@ -223,10 +222,8 @@ fn dropped_sets<'a>(
     cluster: &'a str,
     desired: &'a DesiredCluster,
 ) -> impl Iterator<Item = &'a LiveObject> {
-    let live = database::live_sets(input).filter(move |(key, live)| {
-        live.label(LABEL_CLUSTER) == Some(cluster)
-            && !desired.pools.iter().any(|pool| pool.set == **key)
-    });
+    let live = database::live_sets_of(input, cluster)
+        .filter(move |(key, _)| !desired.pools.iter().any(|pool| pool.set == **key));
     live.map(|(_, live)| live)
 }
 

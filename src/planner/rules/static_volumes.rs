@@ -8,7 +8,7 @@ use crate::observed::LiveObject;
 use crate::plan::growth::bytes;
 use crate::plan::rule::Rule;
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::{claims, dead_member, free_volumes, machines, missing_volumes};
+use crate::planner::facts::{dead_member, free_volumes, machines, missing_volumes};
 use crate::planner::input::PlanInput;
 use crate::stack::quantity::Quantity;
 use crate::stack::{Tier, TierKind};
@@ -84,7 +84,7 @@ fn free<'a>(
             && live.text("/status/phase") == Some("Available")
             && !live.is_leaving()
             // One that is set aside is for the claim it names.
-            && claims::claim_of(live).is_none_or(|claim| needed.contains(&claim))
+            && live.claim_ref().is_none_or(|claim| needed.contains(&claim))
             && !machines::is_on_a_machine_away(input, &live.value)
     };
     let volumes = input.observed.of_kind(Kind::PersistentVolume);

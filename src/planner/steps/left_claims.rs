@@ -1,6 +1,6 @@
 //! Takes down what a scale-in that was stopped has left: claims above the members of their StatefulSet.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::drivers::words_of;
 use db_engine::engine::MemberState;
@@ -22,6 +22,16 @@ use crate::wording;
 /// Takes down what a scale-in that was stopped has left: claims above the members of their set, and
 /// volumes it held. Only where the database says that it lists no such member.
 pub fn left_claims(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    let mut held: BTreeMap<ObjectKey, Vec<(ObjectKey, &ObjectKey, &LiveObject)>> = BTreeMap::new();
+    for (volume, live) in
+        ownership::owned(input).filter(|(key, live)| claims::is_held_for_a_claim(key, live))
+    {
+        if let Some((claim, _)) = claims::released_claim(live)
+            && let Some(set) = claim.set_of_claim()
+        {
+            held.entry(set).or_default().push((claim, volume, live));
+        }
+    }
     for (name, cluster) in &input.desired.clusters {
         let retired = retired_pools::pools(input, name, cluster);
         for pool in cluster.pools.iter().chain(&retired) {
@@ -33,13 +43,8 @@ pub fn left_claims(input: &PlanInput<'_>, plan: &mut PlanDraft) {
                     purge_data::member_left(input, plan, claim, left, &after);
                 }
             }
-            let volumes: Vec<(&ObjectKey, &LiveObject)> = ownership::owned(input)
-                .filter(|(key, live)| claims::is_held_for_a_claim(key, live))
-                .collect();
-            for (volume, live) in volumes {
-                let claim = claims::released_claim(live).map(|(claim, _)| claim);
-                let ordinal =
-                    claim.and_then(|claim| retired_pools::ordinal_above(input, pool, &claim));
+            for (claim, volume, live) in held.get(&pool.set).into_iter().flatten() {
+                let ordinal = retired_pools::ordinal_above(input, pool, claim);
                 let found =
                     ordinal.and_then(|it| remove_unset_member(input, plan, (name, pool), it));
                 if let Some((left, after)) = found

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::database_change::Fact;
 use db_engine::drivers::driver;
 
 use crate::desired::DesiredCluster;
@@ -19,7 +18,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         if !matches!(input.observed.databases.get(name), Some(DatabaseView::Seen(_))) {
             continue;
         }
-        let moves: BTreeSet<StepId> = moves_of(plan, name);
+        let moves: BTreeSet<StepId> = plan.moves.get(name).cloned().unwrap_or_default();
         let limit = input.stack.clusters.get(name).and_then(|it| it.migration_speed);
         let limit = limit.filter(|_| !moves.is_empty());
         let record = input.observed.inventory.as_ref().and_then(|it| it.clusters.get(name));
@@ -40,15 +39,6 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             say(input, plan, of, (reset, None), moves);
         }
     }
-}
-
-/// The steps by which region groups of a cluster come onto other members.
-fn moves_of(plan: &PlanDraft, name: &str) -> BTreeSet<StepId> {
-    let moves = |step: &Step| match &step.until {
-        Until::Shown { cluster, fact: Fact::Held { .. } } => cluster == name,
-        _ => false,
-    };
-    plan.steps.iter().filter(|(_, step)| moves(step)).map(|(id, _)| id.clone()).collect()
 }
 
 /// What comes before any of these steps.

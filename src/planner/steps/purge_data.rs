@@ -17,6 +17,10 @@ use crate::planner::limits::FREE_SECONDS;
 use crate::planner::steps::purge_volume::{DELETED, Purge, hold, left_released};
 use crate::planner::steps::remove::{delete, keep, removed};
 
+/// No data go before all claims are gone. Of more volumes than this only the first names all claims, and the others come after the
+/// first: else a plan would grow with the square of its members.
+const PURGES_SIDE_BY_SIDE_MAX: usize = 32;
+
 const BESIDE_ANOTHERS: &str = "another claim of its member carries the id of another database";
 
 const NO_VOLUME: &str = "its tier says delete, and no volume is bound to it";
@@ -168,6 +172,11 @@ pub fn claims_down(
     }
     let mut after = stopped.clone();
     after.extend(claims().map(|(key, _)| delete_id(key)));
+    if purges.len() > PURGES_SIDE_BY_SIDE_MAX {
+        let first = purges.remove(0);
+        let all_claims = std::mem::replace(&mut after, [first.id()].into());
+        first.step(plan, all_claims);
+    }
     for purge in purges {
         purge.step(plan, after.clone());
     }

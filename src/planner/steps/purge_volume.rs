@@ -85,7 +85,7 @@ impl Purge {
     }
 
     /// A volume that was left and a living one may be of claims of one name.
-    fn id(&self) -> StepId {
+    pub fn id(&self) -> StepId {
         match self.was_left {
             true => StepName::PurgeLeft(&self.claim, &self.volume.name).into(),
             false => StepName::Purge(&self.claim).into(),

@@ -8,7 +8,6 @@ use crate::object::ObjectKey;
 use crate::plan::step::{Action, Expect, Risk, Step, Until};
 use crate::plan::{Change, Operation};
 use crate::planner::draft::{PlanDraft, create_id, delete_id};
-use crate::planner::facts::claims::claim_of;
 use crate::planner::facts::{free_volumes, recycling};
 use crate::planner::input::PlanInput;
 use crate::planner::limits::{FREE_SECONDS, PROMPT_SECONDS};
@@ -40,7 +39,7 @@ fn recycle(
 ) -> Option<ObjectKey> {
     let live = input.observed.objects.get(key)?;
     let manifest = input.desired.objects.get(key)?.manifest.clone();
-    let (claim, claim_uid) = (claim_of(live)?, live.text("/spec/claimRef/uid")?);
+    let (claim, claim_uid) = (live.claim_ref()?, live.text("/spec/claimRef/uid")?);
     let (job, work) = preparation::scrub(input.stack, tier, live)?;
     let uid = live.uid().to_owned();
     let belongs =

@@ -9,7 +9,7 @@ use crate::observed::LiveObject;
 use crate::plan::step::{Action, Expect, Risk, Step, StepId, Until};
 use crate::plan::{Change, Operation};
 use crate::planner::draft::{PlanDraft, delete_id};
-use crate::planner::facts::claims::claim_of;
+use crate::planner::facts::directories::Directory;
 use crate::planner::facts::ownership;
 use crate::planner::input::PlanInput;
 use crate::planner::limits::{FREE_SECONDS, STOP_SECONDS_MIN};
@@ -92,7 +92,13 @@ fn has_class(input: &PlanInput<'_>, object: &ObjectKey, class: Option<&str>) -> 
 
 /// Says that an object stays though the stack goes.
 pub fn keep(plan: &mut PlanDraft, key: &ObjectKey, live: &LiveObject, because: &str) {
-    let summary = describe(key, live);
+    let mut summary = describe(key, live);
+    // Whoever clears a machine by hand has to know where the data are.
+    if let Some(Directory { path, nodes }) =
+        Directory::of(&live.value).filter(|it| !it.nodes.is_empty())
+    {
+        summary = format!("{path} of {summary} on {}", nodes.join(", "));
+    }
     let because = because.to_owned();
     let change = Change { operation: Operation::Keep, because, summary, fields: Vec::new() };
     plan.changes.entry(key.clone()).or_insert(change);
@@ -171,7 +177,7 @@ fn claim_of_others(input: &PlanInput<'_>, class: &str) -> Option<ObjectKey> {
     let volumes = input.observed.of_kind(Kind::PersistentVolume);
     let bound = volumes
         .filter(|(_, live)| has_class(live) && live.text("/status/phase") == Some("Bound"))
-        .filter_map(|(_, live)| claim_of(live));
+        .filter_map(|(_, live)| live.claim_ref());
     let claims = input.observed.of_kind(Kind::PersistentVolumeClaim);
     let there = claims.filter(|(_, live)| has_class(live)).map(|(claim, _)| claim.clone());
     bound.chain(there).find(is_of_others)

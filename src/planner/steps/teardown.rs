@@ -91,9 +91,8 @@ pub fn what_the_stack_dropped(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 
 /// Members, then what is around them, then the claims.
 fn cluster_down(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, because: &str) {
-    let of_cluster: Vec<(&ObjectKey, &LiveObject)> = ownership::owned(input)
-        .filter(|(_, live)| live.label(LABEL_CLUSTER) == Some(cluster))
-        .collect();
+    let of_cluster: Vec<(&ObjectKey, &LiveObject)> =
+        ownership::owned_by_cluster(input, cluster).collect();
     let of_kind = |kind: Kind| of_cluster.iter().filter(move |(key, _)| key.kind == kind);
     let sets: Vec<&(&ObjectKey, &LiveObject)> = of_kind(Kind::StatefulSet).collect();
     // Data members stop while ConfigNodes still listen, so that they can say good-bye.

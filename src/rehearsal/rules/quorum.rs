@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::drivers::driver;
 use serde_json::Value;
 
-use super::{Rules, domain, is_left_alone, is_ready, label, pods_of, replicas, text};
+use super::{Rules, domain, is_left_alone, is_ready, label, pods_of, replicas, sets_beside, text};
 use crate::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, ObjectKey};
 use crate::sandbox::Cluster;
 
@@ -14,8 +14,7 @@ impl Rules {
     pub(super) fn restart(&mut self, known: &Cluster, object: &ObjectKey) {
         let Some(set) = known.get(object) else { return };
         let place = (label(set, LABEL_CLUSTER).to_owned(), domain(set).to_owned());
-        let peers: Vec<(&ObjectKey, &Value)> = known
-            .of_kind(Kind::StatefulSet)
+        let peers: Vec<(&ObjectKey, &Value)> = sets_beside(known, object, &place.0)
             .filter(|(_, peer)| {
                 self.is_ours(peer)
                     && label(peer, LABEL_CLUSTER) == place.0

@@ -16,7 +16,6 @@ use serde_json::Value;
 use super::Shared;
 use super::order::Newcomers;
 
-const PERIOD: Duration = Duration::from_millis(250);
 const CLUSTER: &str = "tsinfra.dev/cluster";
 
 /// Something of each object, by namespace and name.
@@ -45,7 +44,7 @@ pub(crate) struct Member {
 
 /// Reads pods and claims until the twin is stopped. An API server that does not answer changes
 /// nothing: the processes it knew of would go on running.
-pub(crate) fn follow(kubeconfig: &Path, shared: &Shared) {
+pub(crate) fn follow(kubeconfig: &Path, period: Duration, shared: &Shared) {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
@@ -57,7 +56,7 @@ pub(crate) fn follow(kubeconfig: &Path, shared: &Shared) {
                 shared.update(&seen);
             }
             shared.looks.end(number);
-            let _ = tokio::time::timeout(PERIOD, shared.looks.asked()).await;
+            let _ = tokio::time::timeout(period, shared.looks.asked()).await;
         }
     });
 }

@@ -94,6 +94,7 @@ pub(crate) fn of(target: &str) -> Vec<Vec<u8>> {
                 acquired: text("2026-11-22T09:00:00.000000Z"),
                 renewed: text("2026-11-22T09:00:10.000000Z"),
                 epoch: 3,
+                more_begun: 0,
                 begun: [text("create/StatefulSet/tsdb/history-data")].into(),
             };
             seeds.push(lock.to_lease("tsdb", "plant").to_string().into_bytes());

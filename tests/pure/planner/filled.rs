@@ -172,7 +172,14 @@ fn a_plan_that_moves_vgroups_can_be_rehearsed() {
     let plan = plan(&world, &four);
     let seen = block_on(forecast::sight(&world, &four)).unwrap();
     let purpose = Purpose::Apply;
-    let play = Play { stack: &four, purpose, consents: &[], plan: &plan, is_quick: true };
+    let play = Play {
+        stack: &four,
+        purpose,
+        consents: &[],
+        plan: &plan,
+        is_quick: true,
+        is_exhaustive: true,
+    };
     let forecast = block_on(forecast::rehearse(&seen, &play)).unwrap();
     assert_eq!(forecast.crashes.iter().filter(|it| it.after.contains("REDISTRIBUTE")).count(), 6);
 }

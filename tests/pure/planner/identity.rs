@@ -25,11 +25,11 @@ fn changed() -> Stack {
 /// An emptied first member has founded another cluster, which answers from now on.
 fn found_another(world: &Sandbox) {
     world.disturb(|cluster| {
-        for database in cluster.databases.values_mut() {
+        cluster.databases.change_each(|database| {
             let mut value = serde_json::to_value(&*database).unwrap();
             value["iotdb"]["founding"]["cluster_id"] = SECOND.into();
             *database = serde_json::from_value(value).unwrap();
-        }
+        });
     });
 }
 

@@ -185,13 +185,13 @@ fn what_a_database_refuses_for_now_is_said_again() {
 /// The database gives the removals up that it is at.
 fn give_up_removals(world: &Sandbox) {
     world.disturb(|cluster| {
-        for database in cluster.databases.values_mut() {
+        cluster.databases.change_each(|database| {
             let mut value = serde_json::to_value(&*database).unwrap();
             for node in value["iotdb"]["nodes"].as_object_mut().unwrap().values_mut() {
                 node["leaving_ms"] = Value::Null;
             }
             *database = serde_json::from_value(value).unwrap();
-        }
+        });
     });
 }
 

@@ -133,6 +133,7 @@ fn record_and_lock(stack: &Stack, desired: &Desired) -> Vec<(ObjectKey, Value)> 
         acquired: NOW.to_owned(),
         renewed: NOW.to_owned(),
         epoch: 2,
+        more_begun: 0,
         begun: ["create/Service/x".to_owned()].into(),
     };
     let lease = Lock::key(namespace, name);

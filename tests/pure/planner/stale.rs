@@ -126,7 +126,7 @@ fn what_came_is_named() {
     ] {
         let (key, object) = ours(kind, "new-one");
         let why = verdict(&world, &plan, |cluster| {
-            drop(cluster.objects.insert(key.clone(), object.into()))
+            cluster.objects.insert(key.clone(), object.into());
         });
         assert_eq!(why, Some(format!("{key} is new")));
     }
@@ -137,17 +137,14 @@ fn what_came_is_named() {
         let mut coming = plan.clone();
         coming.basis.objects.remove(&key);
         let why = verdict(&world, &coming, |cluster| {
-            drop(cluster.objects.insert(key.clone(), object.into()))
+            cluster.objects.insert(key.clone(), object.into());
         });
         assert_eq!(why, is_new.then(|| format!("{key} is new")));
     }
     // A stranger's object is not.
     let (key, mut object) = ours(Kind::Service, "new-one");
     object.value_mut()["metadata"]["labels"][LABEL_STACK] = json!("another");
-    assert_eq!(
-        verdict(&world, &plan, |cluster| drop(cluster.objects.insert(key, object.into()))),
-        None
-    );
+    assert_eq!(verdict(&world, &plan, |cluster| cluster.objects.insert(key, object.into())), None);
 }
 
 /// Status, versions, other managers, pods, the record and the lock.

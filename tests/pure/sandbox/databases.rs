@@ -9,7 +9,7 @@ use tsinfra::observed::{DatabaseScope, DatabaseView};
 /// A pool of IoTDB members, with the environment that makes a pod one.
 fn pool(name: &str, nodes: u64, prefix: &str) -> Value {
     let labels = json!({ LABEL_CLUSTER: "plant", "pool": name });
-    let seed = format!("config-0.config.{NS}.svc.cluster.local:10710");
+    let seed = format!("plant-config-0.plant-config.{NS}.svc.cluster.local:10710");
     let env = json!([
         { "name": "POD_NAME", "valueFrom": { "fieldRef": { "fieldPath": "metadata.name" } } },
         { "name": "cluster_name", "value": "plant" },
@@ -32,7 +32,7 @@ fn view(sandbox: &Sandbox) -> DatabaseView {
         cluster: "plant".to_owned(),
         engine: EngineKind::Iotdb,
         namespace: NS.to_owned(),
-        labels: [("pool".to_owned(), "data".to_owned())].into(),
+        labels: [("pool".to_owned(), "plant-data".to_owned())].into(),
         port: 18_080,
         credentials: None,
         certificates: None,
@@ -50,8 +50,9 @@ fn topology(sandbox: &Sandbox) -> Topology {
 }
 
 fn both_pools(sandbox: &Sandbox) {
-    create(sandbox, &key(Kind::StatefulSet, "config"), pool("config", 3, "cn")).unwrap();
-    create(sandbox, &key(Kind::StatefulSet, "data"), pool("data", 3, "dn")).unwrap();
+    create(sandbox, &key(Kind::StatefulSet, "plant-config"), pool("plant-config", 3, "cn"))
+        .unwrap();
+    create(sandbox, &key(Kind::StatefulSet, "plant-data"), pool("plant-data", 3, "dn")).unwrap();
 }
 
 #[test]
@@ -63,11 +64,11 @@ fn members_join_under_their_addresses_and_survive_a_restart() {
     let before = topology(&sandbox);
     assert_eq!(before.members.len(), 6);
     assert_eq!(before.version, "2.0.5");
-    assert!(before.members.contains_key("data-2.data.tsdb.svc.cluster.local"));
+    assert!(before.members.contains_key("plant-data-2.plant-data.tsdb.svc.cluster.local"));
     assert!(before.members.values().all(|member| member.state == MemberState::Running));
-    sandbox.disturb(|cluster| cluster.delete(&key(Kind::Pod, "data-1")));
+    sandbox.disturb(|cluster| cluster.delete(&key(Kind::Pod, "plant-data-1")));
     wait(&sandbox, 6);
-    let lost = topology(&sandbox).members["data-1.data.tsdb.svc.cluster.local"].clone();
+    let lost = topology(&sandbox).members["plant-data-1.plant-data.tsdb.svc.cluster.local"].clone();
     assert_eq!(lost.state, MemberState::Unknown, "{lost:?}");
     wait(&sandbox, 60);
     assert_eq!(topology(&sandbox), before);
@@ -76,14 +77,17 @@ fn members_join_under_their_addresses_and_survive_a_restart() {
 #[test]
 fn data_nodes_are_not_ready_before_config_nodes_are_there() {
     let sandbox = prepared();
-    create(&sandbox, &key(Kind::StatefulSet, "data"), pool("data", 3, "dn")).unwrap();
+    create(&sandbox, &key(Kind::StatefulSet, "plant-data"), pool("plant-data", 3, "dn")).unwrap();
     wait(&sandbox, 600);
     assert_eq!(
-        live(&sandbox, &key(Kind::StatefulSet, "data")).unwrap().number("/status/readyReplicas"),
+        live(&sandbox, &key(Kind::StatefulSet, "plant-data"))
+            .unwrap()
+            .number("/status/readyReplicas"),
         None
     );
     assert_eq!(view(&sandbox), DatabaseView::Absent);
-    create(&sandbox, &key(Kind::StatefulSet, "config"), pool("config", 3, "cn")).unwrap();
+    create(&sandbox, &key(Kind::StatefulSet, "plant-config"), pool("plant-config", 3, "cn"))
+        .unwrap();
     wait(&sandbox, 60);
     assert_eq!(topology(&sandbox).members.len(), 6);
 }
@@ -93,7 +97,7 @@ fn without_a_majority_of_config_nodes_it_is_unreachable_and_not_absent() {
     let sandbox = prepared();
     both_pools(&sandbox);
     wait(&sandbox, 60);
-    delete(&sandbox, &key(Kind::StatefulSet, "config"));
+    delete(&sandbox, &key(Kind::StatefulSet, "plant-config"));
     wait(&sandbox, 30);
     assert!(matches!(view(&sandbox), DatabaseView::Unreachable { .. }), "{:?}", view(&sandbox));
 }
@@ -105,7 +109,7 @@ fn a_cluster_lives_as_long_as_its_claims() {
     wait(&sandbox, 60);
     let first = topology(&sandbox).cluster_id;
     let take_down = || {
-        for set in ["config", "data"] {
+        for set in ["plant-config", "plant-data"] {
             delete(&sandbox, &key(Kind::StatefulSet, set));
         }
         wait(&sandbox, 30);

@@ -185,7 +185,7 @@ impl<'a> Twisted<'a> {
                 }
             }
             Twist::ReadyIsDone => {
-                for (key, live) in &mut seen.objects {
+                for (key, live) in seen.objects.iter_mut() {
                     let value = live.value_mut();
                     if key.kind == Kind::StatefulSet {
                         value["status"]["observedGeneration"] =
@@ -263,7 +263,12 @@ impl World for Twisted<'_> {
             _ => false,
         };
         if remembers && !of_the_lock {
-            let first = self.looks.borrow_mut().entry(format!("{scope:?}")).or_insert(seen).clone();
+            let first = self
+                .looks
+                .borrow_mut()
+                .entry(format!("{:?}", Scope { may_lag: false, ..scope.clone() }))
+                .or_insert(seen)
+                .clone();
             return Ok(first);
         }
         Ok(seen)

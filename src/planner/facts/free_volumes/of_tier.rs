@@ -1,11 +1,11 @@
 //! The volumes of one tier: which are free, which still have data of claims that are gone, and who needs one.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-use crate::desired::{DesiredPool, labels};
+use crate::desired::DesiredPool;
 use crate::object::{Kind, ObjectKey};
 use crate::observed::LiveObject;
-use crate::planner::facts::claims::claim_of;
 use crate::planner::facts::free_volumes::{by_machine, needs_a_volume, of_members, pools_on};
 use crate::planner::facts::{dead_member, directories, machines, recycling};
 use crate::planner::input::PlanInput;
@@ -32,22 +32,18 @@ impl<'a> TierVolumes<'a> {
         let all = of_members(input, tier);
         let mut needed: BTreeSet<ObjectKey> =
             all.iter().filter(|claim| needs_a_volume(input, claim)).cloned().collect();
-        let of_tier = input.desired.objects.iter().filter(|(key, object)| {
-            key.kind == Kind::PersistentVolume
-                && labels::tier_of(&object.manifest) == Some(&tier.name)
+        let of_tier = input.desired.volumes_of(&tier.name);
+        let named: LazyCell<BTreeSet<&str>, _> = LazyCell::new(|| {
+            let claims = input.observed.of_kind(Kind::PersistentVolumeClaim);
+            claims.filter_map(|(_, claim)| claim.text("/spec/volumeName")).collect()
         });
-        let named: BTreeSet<&str> = input
-            .observed
-            .of_kind(Kind::PersistentVolumeClaim)
-            .filter_map(|(_, claim)| claim.text("/spec/volumeName"))
-            .collect();
         let (mut free, mut released, mut away) = (Vec::new(), Vec::new(), Vec::new());
         for (key, object) in of_tier {
             let live = input.observed.objects.get(key);
             match live.and_then(|live| Some((live, live.text("/status/phase")?))) {
                 // The volume is bound a moment before its claim says so, and a moment longer than there
                 // is one.
-                Some((live, "Bound")) => match claim_of(live) {
+                Some((live, "Bound")) => match live.claim_ref() {
                     Some(claim) if all.contains(&claim) && is_gone(input, &claim, live) => {
                         released.push(key);
                     }
@@ -66,7 +62,9 @@ impl<'a> TierVolumes<'a> {
                 // It was deleted from under its claim, whose member still writes to its directory.
                 None if named.contains(key.name.as_str()) => {}
                 // Somebody has set it aside for a claim that does not ask for it now.
-                _ if live.and_then(claim_of).is_some_and(|claim| !needed.contains(&claim)) => {}
+                _ if live
+                    .and_then(LiveObject::claim_ref)
+                    .is_some_and(|claim| !needed.contains(&claim)) => {}
                 _ => free.push(key),
             }
         }

@@ -28,7 +28,6 @@ impl Spread {
         let open = nodes.filter(|(_, live)| machines::takes(live, options));
         let mut members: BTreeMap<String, usize> =
             open.map(|(key, live)| (hostname(key, live), 0)).collect();
-        let hosts = storage::hostnames(input.observed);
         for ordinal in 0..pool.replicas() {
             let of_member = pool.claims_of(ordinal);
             let with_volume =
@@ -38,7 +37,8 @@ impl Spread {
                 .filter_map(|claim| storage::machine_of_claim(input.observed, &claim))
                 .next();
             if let Some(machine) = machine {
-                let machine = hosts.get(machine).cloned().unwrap_or_else(|| machine.to_owned());
+                let machine = storage::host_called(input.observed, machine)
+                    .unwrap_or_else(|| machine.to_owned());
                 *members.entry(machine).or_default() += 1;
             }
         }
@@ -47,8 +47,8 @@ impl Spread {
 
     /// Whether one more may go to a machine, as `PodTopologySpread` of kube-scheduler says it, with a `maxSkew` of 1.
     pub fn allows(&self, machine: &str) -> bool {
-        let least = self.0.values().min().copied().unwrap_or(0);
-        self.0.get(machine).is_none_or(|members| *members <= least)
+        let here = self.members_on(machine);
+        here == 0 || self.0.values().all(|members| here <= *members)
     }
 
     /// One more went there.

@@ -8,7 +8,6 @@ use crate::observed::LiveObject;
 use crate::plan::Blocked;
 use crate::plan::rule::Rule;
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::claims::claim_of;
 use crate::planner::facts::directories::Directory;
 use crate::planner::facts::ownership;
 use crate::planner::input::PlanInput;
@@ -81,7 +80,7 @@ fn in_another_namespace(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             continue;
         };
         tiers.extend(tier_of(&object.manifest).map(|it| input.stack.tier_address(it).to_string()));
-        namespaces.extend(claim_of(live).and_then(|claim| claim.namespace));
+        namespaces.extend(live.claim_ref().and_then(|claim| claim.namespace));
         objects.insert(key.clone());
     }
     if objects.len() < 2 {

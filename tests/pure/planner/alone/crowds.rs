@@ -161,8 +161,14 @@ fn a_crowd_is_rehearsed() {
     let plan = plan(&world, &large);
     let seen = block_on(forecast::sight(&world, &large)).unwrap();
     let consents = &[];
-    let play =
-        Play { stack: &large, purpose: Purpose::Apply, consents, plan: &plan, is_quick: true };
+    let play = Play {
+        stack: &large,
+        purpose: Purpose::Apply,
+        consents,
+        plan: &plan,
+        is_quick: true,
+        is_exhaustive: true,
+    };
     let forecast = block_on(forecast::rehearse(&seen, &play)).unwrap();
     assert!(forecast.is_sound(), "{:?} {:?}", forecast.wrong, forecast.failures.len());
     let told = report::text(&plan, &forecast);

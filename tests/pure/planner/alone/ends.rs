@@ -7,6 +7,7 @@ use serde_json::json;
 use tsinfra::apply::event::What;
 use tsinfra::apply::hold::{self, NotHeld};
 use tsinfra::lock::Lock;
+use tsinfra::world::Refused;
 
 use super::runs::{Odd, larger, record, steal, unknown};
 use super::sketch::{ClusterSketch, Sketch, Storage};
@@ -43,22 +44,35 @@ fn a_step_that_is_done_is_taken_out_of_the_lease_by_the_next() {
     assert!(outcome.is_complete(&restart) && seen == acting && seen == 11, "{seen}: {outcome:#?}");
 }
 
-/// Rule 13: however much could be done at once, so many steps are under way at most.
+/// A world whose effects take a moment, so that other steps begin meanwhile.
+struct Slow<'a>(&'a dyn World);
+
+#[async_trait::async_trait(?Send)]
+impl World for Slow<'_> {
+    tsinfra::pass_on!(me => me.0;
+        target, look, preview, save_inventory, drop_record, compare_and_swap, time_of_day, wait_for_change, elapsed);
+
+    async fn perform(&self, action: &Action) -> Result<(), Refused> {
+        tokio::task::yield_now().await;
+        self.0.perform(action).await
+    }
+}
+
+/// Rule 13: however much could be done at once, so many steps have begun and do not wait yet, at most.
 #[test]
-fn no_more_than_sixteen_steps_are_under_way() {
+fn no_more_than_sixteen_steps_act_at_once() {
     let of = |name| ClusterSketch::two_pools(name, Storage::Cloud);
     let stack = Sketch { clusters: vec![of("alpha"), of("beta"), of("gamma")] }.stack();
     let world = sandbox();
     apply_all(&world, &stack);
     let end = destruction(&world, &stack);
-    let (mut under_way, mut most) = (0_usize, 0);
-    let outcome = run_until(&world, &end, |event| {
+    let (mut acting, mut most) = (std::collections::BTreeSet::new(), 0);
+    let outcome = run_until(&Slow(&world), &end, |event| {
         match event.what {
-            What::Begun => under_way += 1,
-            What::Done { .. } | What::Ended { .. } => under_way -= 1,
-            What::Waiting { .. } => {}
-        }
-        most = most.max(under_way);
+            What::Begun => acting.insert(event.step.clone()),
+            _ => acting.remove(&event.step),
+        };
+        most = most.max(acting.len());
         false
     });
     assert!(outcome.is_complete(&end), "{outcome:#?}");

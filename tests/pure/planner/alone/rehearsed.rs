@@ -93,6 +93,7 @@ fn crashes_after_many_actions_of_a_kind_are_one_line() {
     }
     crashes.push(crash("send REMOVE DATANODE 99".to_owned(), 3, 1, &["rule 6: it is lost"]));
     let forecast = Forecast {
+        is_sample: false,
         took: Duration::from_secs(60),
         limit: Duration::from_secs(736 * 3600 + 300),
         wrong: Vec::new(),

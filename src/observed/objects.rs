@@ -1,0 +1,152 @@
+//! The objects of a look, with an index: a question about one cluster or one claim does not pass all objects.
+
+use std::collections::{BTreeMap, btree_map};
+use std::ops::{Deref, DerefMut};
+use std::sync::OnceLock;
+
+use serde::{Deserialize, Serialize};
+
+use super::LiveObject;
+use crate::object::{Kind, LABEL_CLUSTER, LABEL_HOSTNAME, ObjectKey};
+
+/// Objects by their keys. The index is made at the first question, and dropped at any change.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Objects {
+    by_key: BTreeMap<ObjectKey, LiveObject>,
+    #[serde(skip)]
+    index: OnceLock<Index>,
+}
+
+/// Some objects, in the order of their keys.
+type Entries = Vec<(ObjectKey, LiveObject)>;
+
+#[derive(Clone, Debug, Default)]
+struct Index {
+    by_cluster: BTreeMap<String, Entries>,
+    volumes_by_claim: BTreeMap<ObjectKey, Entries>,
+    nodes_by_name: BTreeMap<String, Entries>,
+}
+
+impl Objects {
+    /// The objects that are labelled with the name of a cluster, of whichever stack.
+    pub fn of_cluster<'a>(
+        &'a self,
+        cluster: &str,
+    ) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+        each(self.index().by_cluster.get(cluster))
+    }
+
+    /// The volumes whose `claimRef` names a claim, under whichever uid.
+    pub fn volumes_for<'a>(
+        &'a self,
+        claim: &ObjectKey,
+    ) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+        each(self.index().volumes_by_claim.get(claim))
+    }
+
+    /// The Nodes that have this as their name or as their host name.
+    pub fn nodes_called<'a>(
+        &'a self,
+        name: &str,
+    ) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+        each(self.index().nodes_by_name.get(name))
+    }
+
+    fn index(&self) -> &Index {
+        self.index.get_or_init(|| {
+            let mut index = Index::default();
+            self.by_key.iter().for_each(|(key, live)| index.add(key, live));
+            index
+        })
+    }
+}
+
+impl Index {
+    fn add(&mut self, key: &ObjectKey, live: &LiveObject) {
+        let entry = || (key.clone(), live.clone());
+        if let Some(cluster) = live.label(LABEL_CLUSTER) {
+            self.by_cluster.entry(cluster.to_owned()).or_default().push(entry());
+        }
+        if key.kind == Kind::PersistentVolume
+            && let Some(claim) = live.claim_ref()
+        {
+            self.volumes_by_claim.entry(claim).or_default().push(entry());
+        }
+        if key.kind == Kind::Node {
+            let host = live.label(LABEL_HOSTNAME).filter(|host| *host != key.name);
+            for name in host.into_iter().chain([key.name.as_str()]) {
+                self.nodes_by_name.entry(name.to_owned()).or_default().push(entry());
+            }
+        }
+    }
+}
+
+fn each(entries: Option<&Entries>) -> impl Iterator<Item = (&ObjectKey, &LiveObject)> {
+    entries.into_iter().flatten().map(|(key, live)| (key, live))
+}
+
+impl Deref for Objects {
+    type Target = BTreeMap<ObjectKey, LiveObject>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.by_key
+    }
+}
+
+impl DerefMut for Objects {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        self.index.take();
+        &mut self.by_key
+    }
+}
+
+impl PartialEq for Objects {
+    fn eq(&self, other: &Self) -> bool {
+        self.by_key == other.by_key
+    }
+}
+
+impl FromIterator<(ObjectKey, LiveObject)> for Objects {
+    fn from_iter<I: IntoIterator<Item = (ObjectKey, LiveObject)>>(objects: I) -> Self {
+        Self { by_key: objects.into_iter().collect(), index: OnceLock::new() }
+    }
+}
+
+impl IntoIterator for Objects {
+    type Item = (ObjectKey, LiveObject);
+    type IntoIter = btree_map::IntoIter<ObjectKey, LiveObject>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.by_key.into_iter()
+    }
+}
+
+impl<'a> IntoIterator for &'a Objects {
+    type Item = (&'a ObjectKey, &'a LiveObject);
+    type IntoIter = btree_map::Iter<'a, ObjectKey, LiveObject>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.by_key.iter()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_index_follows_a_change() {
+        let key = ObjectKey::within(Kind::Pod, "tsdb", "a-0");
+        let pod = |cluster| {
+            LiveObject::of(json!({ "metadata": { "labels": { LABEL_CLUSTER: cluster } } }))
+        };
+        let counts = |objects: &Objects| ["a", "b"].map(|name| objects.of_cluster(name).count());
+        let mut objects = Objects::from_iter([(key.clone(), pod("a"))]);
+        assert_eq!(counts(&objects), [1, 0]);
+        objects.insert(key, pod("b"));
+        assert_eq!(counts(&objects), [0, 1]);
+    }
+}

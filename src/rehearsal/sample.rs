@@ -1,0 +1,53 @@
+//! Which trials stand for all where a plan is large. Each trial runs the whole plan, so that one at every request would cost the
+//! square of the stack.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::fault::Fault;
+use super::soak::Place;
+use crate::plan::Plan;
+use crate::stack::Stack;
+
+/// Steps times members, up to which every trial is made.
+const WORK_MAX: usize = 4_000;
+/// Crashes that are tried of a large plan.
+const CRASHES: usize = 16;
+/// At how many requests of a large plan each kind of fault is tried.
+const PLACES_A_FAULT: usize = 4;
+
+/// Whether only a sample is tried of a plan.
+pub(super) fn is_due(stack: &Stack, plan: &Plan) -> bool {
+    let pools = stack.clusters.values().flat_map(|cluster| cluster.pools.values());
+    let members: usize = pools.map(|pool| pool.nodes as usize).sum();
+    plan.steps.len() > CRASHES && plan.steps.len().saturating_mul(members) > WORK_MAX
+}
+
+/// The actions to crash after, by their requests: the middle one of each kind, then others from all over the run.
+pub(super) fn crashes(actions: &[(usize, String)]) -> BTreeSet<usize> {
+    let mut by_kind: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+    for (request, action) in actions {
+        by_kind.entry(kind(action)).or_default().push(*request);
+    }
+    let middles = by_kind.values().map(|requests| requests[requests.len() / 2]);
+    let mut chosen: BTreeSet<usize> = middles.take(CRASHES).collect();
+    let more = spread(CRASHES - chosen.len(), actions.len());
+    chosen.extend(more.filter_map(|place| Some(actions.get(place)?.0)));
+    chosen
+}
+
+/// Each kind of fault at some of so many requests, early and late ones.
+pub(super) fn places(requests: usize) -> Vec<Place> {
+    let requests = spread(Fault::ALL.len() * PLACES_A_FAULT, requests);
+    requests.zip(Fault::ALL.into_iter().cycle()).map(|fault| (0, [fault].into())).collect()
+}
+
+/// So many numbers below `end`, evenly apart.
+fn spread(count: usize, end: usize) -> impl Iterator<Item = usize> {
+    (0..count).map(move |number| (2 * number + 1) * end / (2 * count))
+}
+
+/// An action without what it is done to: `delete Pod`, `say REMOVE DATANODE`.
+pub(super) fn kind(action: &str) -> &str {
+    let end = action.find(|it: char| it == '/' || it.is_ascii_digit()).unwrap_or(action.len());
+    action[..end].trim_end()
+}

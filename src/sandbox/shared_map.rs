@@ -1,0 +1,61 @@
+//! A sorted map whose copies share all entries that were not changed: a world is copied before each write.
+
+use std::borrow::Borrow;
+use std::ops::{Deref, DerefMut};
+
+use rpds::RedBlackTreeMapSync;
+use serde::{Deserialize, Serialize};
+
+/// A persistent map that is changed in place, as a `BTreeMap` is.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct SharedMap<K: Ord, V>(RedBlackTreeMapSync<K, V>);
+
+impl<K: Ord, V> Default for SharedMap<K, V> {
+    fn default() -> Self {
+        Self(RedBlackTreeMapSync::new_sync())
+    }
+}
+
+impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
+    /// Adds an entry, or replaces one.
+    pub fn insert(&mut self, key: K, value: V) {
+        self.0.insert_mut(key, value);
+    }
+
+    /// Takes an entry out.
+    pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
+    where
+        K: Borrow<Q>,
+    {
+        let value = self.0.get(key)?.clone();
+        self.0.remove_mut(key);
+        Some(value)
+    }
+
+    /// Takes all entries out.
+    pub fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Changes each value.
+    pub fn change_each(&mut self, mut change: impl FnMut(&mut V)) {
+        for key in self.0.clone().keys() {
+            self.0.get_mut(key).into_iter().for_each(&mut change);
+        }
+    }
+}
+
+impl<K: Ord, V> Deref for SharedMap<K, V> {
+    type Target = RedBlackTreeMapSync<K, V>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl<K: Ord, V> DerefMut for SharedMap<K, V> {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.0
+    }
+}
