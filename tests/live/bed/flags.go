@@ -22,7 +22,7 @@ func (p *plane) etcdFlags() []string {
 }
 
 func (p *plane) apiserverFlags() []string {
-	return []string{
+	flags := []string{
 		"--etcd-servers=" + etcdURL,
 		// Real nodes come by the bridge. There is no other way into this namespace.
 		"--bind-address=0.0.0.0", "--advertise-address=127.0.0.1", "--secure-port=6443",
@@ -49,6 +49,11 @@ func (p *plane) apiserverFlags() []string {
 		fmt.Sprintf("--default-not-ready-toleration-seconds=%d", p.tolerationSeconds()),
 		fmt.Sprintf("--default-unreachable-toleration-seconds=%d", p.tolerationSeconds()),
 	}
+	if p.isStarved {
+		// Priority and fairness shares out the sum of both.
+		flags = append(flags, "--max-requests-inflight=2", "--max-mutating-requests-inflight=2")
+	}
+	return flags
 }
 
 // tolerationSeconds: fake nodes are never lost by the clock, so theirs is what every cluster has.

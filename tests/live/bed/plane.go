@@ -33,6 +33,7 @@ type plane struct {
 	// machines are the real nodes; where there are any, nothing is played by kwok.
 	machines    *machines
 	hasMachines bool
+	isStarved   bool
 }
 
 func newPlane(dir string) *plane {

@@ -26,6 +26,7 @@ func up(args []string) error {
 	nodes := flags.Int("nodes", 5, "number of fake nodes, worker-1 …")
 	machines := flags.Int("machines", 0, "number of real nodes, worker-1 …, instead of fake ones")
 	images := flags.String("images", "", "directory that build-image has printed; real nodes need it")
+	starved := flags.Bool("starved", false, "let the API server work on two reads and two writes at a time")
 	keep := flags.Bool("keep", false, "leave the directory behind at the end")
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -51,6 +52,7 @@ func up(args []string) error {
 	go stopWhenAsked(stop, orders)
 
 	plane := newPlane(dir)
+	plane.isStarved = *starved
 	err = plane.start(ctx, *nodes, *machines, *images)
 	if err == nil {
 		fmt.Println("READY")

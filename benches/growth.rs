@@ -1,0 +1,72 @@
+//! What each verb costs in the sandbox as a stack grows, in many clusters and in one: `cargo bench --bench growth [-- OBJECTS...]`.
+//! Each figure is of the whole program, and stands beside its ratio to the row above.
+#![expect(clippy::print_stdout, reason = "a bench reports")]
+
+#[path = "../tests/large/stacks.rs"]
+mod stacks;
+#[path = "../tests/large/usage.rs"]
+mod usage;
+
+use usage::Usage;
+
+/// A member is a pod, a claim and a volume.
+const OBJECTS_A_MEMBER: usize = 3;
+/// Six members, two StatefulSets, three Services and two PodDisruptionBudgets.
+const OBJECTS_A_CLUSTER: usize = 25;
+/// Members of a pool at most.
+const POOL: usize = 1_000;
+
+/// What is done, one after the other.
+const VERBS: [(&str, &[&str]); 6] = [
+    ("first plan", &["plan"]),
+    ("rehearse", &["rehearse", "--quick"]),
+    ("apply", &["apply", "--auto-approve"]),
+    ("plan", &["plan", "--detailed-exitcode"]),
+    ("status", &["status"]),
+    ("destroy", &["destroy", "--auto-approve"]),
+];
+
+fn main() {
+    if usage::serve() {
+        return;
+    }
+    let wanted: Vec<usize> = std::env::args().filter_map(|it| it.parse().ok()).collect();
+    let sizes = if wanted.is_empty() { vec![50, 500, 5_000, 50_000] } else { wanted };
+    table("many clusters", &sizes, |objects| {
+        stacks::clusters(objects / OBJECTS_A_CLUSTER, &[5], 0)
+    });
+    table("one cluster", &sizes, |objects| {
+        let members = objects / OBJECTS_A_MEMBER;
+        let pools = (0..members).step_by(POOL).map(|first| POOL.min(members - first));
+        stacks::clusters(1, &pools.collect::<Vec<_>>(), 0)
+    });
+}
+
+fn table(title: &str, sizes: &[usize], stack: impl Fn(usize) -> String) {
+    let rows: Vec<[Usage; VERBS.len()]> = sizes.iter().map(|size| life(&stack(*size))).collect();
+    let print = |unit: &str, decimals: usize, figure: fn(Usage) -> f64| {
+        println!("\n| {unit}, {title} | {} |", VERBS.map(|(name, _)| name).join(" | "));
+        println!("|---{}|", "|---".repeat(VERBS.len()));
+        for (number, (size, row)) in sizes.iter().zip(&rows).enumerate() {
+            print!("| {size} objects |");
+            for (verb, cost) in row.map(figure).into_iter().enumerate() {
+                match number.checked_sub(1).map(|above| figure(rows[above][verb])) {
+                    Some(above) => print!(" {cost:.decimals$} (×{:.1}) |", cost / above),
+                    None => print!(" {cost:.decimals$} |"),
+                }
+            }
+            println!();
+        }
+    };
+    print("CPU seconds", 2, |usage| usage.cpu_seconds);
+    print("Peak MiB", 0, |usage| usage.peak_mib);
+}
+
+fn life(stack: &str) -> [Usage; VERBS.len()] {
+    let folder = tempfile::tempdir().expect("a folder");
+    std::fs::write(folder.path().join("stack.toml"), stack).expect("the stack is written");
+    VERBS.map(|(_, arguments)| {
+        let mut command = usage::command(usage::tsinfra());
+        usage::of(command.args(arguments).arg("--sandbox").current_dir(&folder), 0)
+    })
+}
