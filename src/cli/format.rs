@@ -59,6 +59,19 @@ fn lay_out(file: &Path, is_check: bool, screen: &Screen) -> Result<bool, Failure
             let help = format!("`tsinfra validate {shown}` says where");
             Failure::new(format!("{shown} is not sound TOML, and stays as it is"), help)
         }
+        NotLaidOut::OtherSigns(line) => Failure::new(
+            format!("{shown} has signs in line {line} that are not TOML's, and stays as it is"),
+            "other commands read it; for `fmt`, type plain signs for curly quotes, full-width signs \
+             and the like",
+        ),
+        NotLaidOut::Newer(line) => Failure::new(
+            format!("{shown} has TOML in line {line} that `fmt` cannot read, and stays as it is"),
+            "other commands read it; `fmt` knows TOML 1.0, where `{ ... }` stands in one line and \
+             has no comma at its end",
+        ),
+        NotLaidOut::Altered => Failure::plain(format!(
+            "{shown} might say something else in another layout, and stays as it is"
+        )),
         NotLaidOut::TooMany => Failure::plain(format!(
             "{shown} has a list or table of more than {ENTRIES_MAX} entries, or many large ones, and \
              stays as it is"

@@ -2,6 +2,9 @@
 
 use taplo::formatter::{Options, format};
 
+use crate::stack::diagnostics::line_and_column;
+use crate::stack::{encoding, signs};
+
 /// Entries of one list or table that are laid out. The formatter's cost grows with their square.
 pub const ENTRIES_MAX: usize = 3000;
 
@@ -10,6 +13,12 @@ pub const ENTRIES_MAX: usize = 3000;
 pub enum NotLaidOut {
     /// It is no sound TOML.
     Unsound,
+    /// It is read as a stack, but has signs in this line that only look like those of TOML.
+    OtherSigns(usize),
+    /// It has something in this line that the formatter cannot read, which knows TOML 1.0.
+    Newer(usize),
+    /// It could not be shown to say the same afterwards.
+    Altered,
     /// A list or table, or all of them together, has too many entries.
     TooMany,
 }
@@ -20,10 +29,21 @@ pub enum NotLaidOut {
 /// Why it has to stay as it is.
 pub fn laid_out(text: &str) -> Result<String, NotLaidOut> {
     // This reader bounds how deep a text may go, which the formatter does not.
-    let read = |text: &str| toml::from_str::<toml::Table>(text).map_err(|_| NotLaidOut::Unsound);
-    let meaning = toml::Value::Table(read(text)?);
+    let read = |text: &str| toml::from_str::<toml::Table>(text).map(toml::Value::Table);
+    let line = |at: usize| line_and_column(text, text.floor_char_boundary(at)).0;
+    let meaning = read(text).map_err(|error| {
+        let typed = encoding::text(text.as_bytes()).unwrap_or(text.into());
+        match read(&signs::plain(&signs::unfenced(&typed))) {
+            Ok(_) => NotLaidOut::OtherSigns(line(error.span().map_or(0, |span| span.start))),
+            Err(_) => NotLaidOut::Unsound,
+        }
+    })?;
     if squares(&meaning) > ENTRIES_MAX.pow(2) {
         return Err(NotLaidOut::TooMany);
+    }
+    // The formatter goes on around what it cannot read, and mixes up the lines there.
+    if let Some(error) = taplo::parser::parse(text).errors.first() {
+        return Err(NotLaidOut::Newer(line(error.range.start().into())));
     }
     let options = Options {
         align_entries: true,
@@ -36,7 +56,7 @@ pub fn laid_out(text: &str) -> Result<String, NotLaidOut> {
     };
     let new = format(text, options);
     // A formatter that changes what a stack says must not reach its file.
-    if toml::Value::Table(read(&new)?) == meaning { Ok(new) } else { Err(NotLaidOut::Unsound) }
+    if read(&new).is_ok_and(|it| it == meaning) { Ok(new) } else { Err(NotLaidOut::Altered) }
 }
 
 /// The squares of how many entries each list and table has, added up.

@@ -63,3 +63,20 @@ fn a_stack_to_begin_with_is_laid_out() {
         }
     }
 }
+
+#[test]
+fn a_valid_stack_that_cannot_be_laid_out_stays_and_is_told_why() {
+    let folder = folder();
+    let file = folder.path().join("stack.toml");
+    for (name, text) in [
+        ("error-fmt-newer", "[stack]\nname='plant'\nhelper_pod = {\n  user = 5,\n}\n"),
+        ("error-fmt-signs", "[stack]\nname=“plant”\n"),
+    ] {
+        fs::write(&file, text).expect("written");
+        assert_eq!(err(&run(folder.path(), &["validate"])), "");
+        let done = run(folder.path(), &["fmt"]);
+        assert_eq!(done.status.code(), Some(1));
+        assert_eq!(fs::read_to_string(&file).expect("read"), text);
+        super::golden::check(name, &err(&done));
+    }
+}
