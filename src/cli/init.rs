@@ -69,6 +69,12 @@ pub(super) fn run(
         let what = format!("{} is there already, and stays as it is", options.file.display());
         return Err(Failure::new(what, "name another file, or `-` to see the stack"));
     }
+    let namespace = target.namespace.clone();
+    let is_unfit = |name: &&str| !stack::is_dns_label(name) || name.starts_with("kube-");
+    if let Some(name) = namespace.as_deref().filter(is_unfit) {
+        let help = "use at most 63 lower-case letters, digits and dashes, and no `kube-` in front";
+        return Err(Failure::new(format!("`{name}` is no namespace for a stack"), help));
+    }
     let engine = match options.engine {
         Some(engine) => engine,
         None => asked("--engine", "Which database: iotdb, tdengine or kaiwudb?", engine)?,
@@ -98,7 +104,7 @@ pub(super) fn run(
     } else {
         quoted(&options.file.display().to_string())
     };
-    let text = starter::text(&Starter { name, file: file.clone(), engine, disks });
+    let text = starter::text(&Starter { name, namespace, file: file.clone(), engine, disks });
     if is_printed {
         screen.print(&text);
         return Ok(Exit::Done);

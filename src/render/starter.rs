@@ -10,6 +10,8 @@ use crate::stack::layout::laid_out;
 pub struct Starter {
     /// Its name.
     pub name: String,
+    /// Its namespace; `None`: the one of its name.
+    pub namespace: Option<String>,
     /// Its file, as commands name it.
     pub file: String,
     /// The database.
@@ -37,7 +39,7 @@ pub fn text(starter: &Starter) -> String {
 }
 
 fn whole(starter: &Starter) -> String {
-    let Starter { name, file, engine, disks } = starter;
+    let Starter { name, namespace, file, engine, disks } = starter;
     let (driver, title, word) = (driver(*engine), engine.title(), engine.word());
     // Members that only keep metadata need little room, and must not take a volume that is meant for data.
     let votes =
@@ -55,6 +57,9 @@ fn whole(starter: &Starter) -> String {
          #   tsinfra apply {file}\n\n\
          [stack]\nname = \"{name}\"\n"
     );
+    if let Some(namespace) = namespace {
+        text.push_str(&format!("namespace = \"{namespace}\"\n"));
+    }
     if matches!(disks, Disks::Local(_)) {
         text.push_str(&format!("paths = [\"/data/{word}\"]    # volumes are inside of this\n"));
     }

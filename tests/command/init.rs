@@ -30,3 +30,13 @@ fn whoever_cannot_be_asked_is_told_the_option() {
     assert!(err(&silent).contains("--disks is missing"), "{}", err(&silent));
     assert!(!folder.path().join("stack.toml").exists());
 }
+
+#[test]
+fn the_namespace_that_is_named_stands_in_the_stack() {
+    let folder = folder();
+    for (namespace, code) in [("No_Such", 1), ("kube-system", 1), ("foo", 0)] {
+        let init = ["init", "--engine=iotdb", "--disks=csi", "--sandbox", "-n", namespace];
+        assert_eq!(run(folder.path(), &init).status.code(), Some(code), "{namespace}");
+    }
+    assert!(out(&run(folder.path(), &["show"])).contains("in namespace `foo`"));
+}

@@ -15,8 +15,13 @@ fn every_stack_to_begin_with_is_valid_and_comes_up() {
             Disks::Csi(None),
             Disks::Csi(Some("standard".to_owned())),
         ] {
-            let starter =
-                Starter { name: "plant".to_owned(), file: "plant.toml".to_owned(), engine, disks };
+            let starter = Starter {
+                name: "plant".to_owned(),
+                namespace: None,
+                file: "plant.toml".to_owned(),
+                engine,
+                disks,
+            };
             let text = text(&starter);
             assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
             comes_up(&text);
