@@ -111,7 +111,7 @@ fn answers_that_need_no_world() {
 fn words_are_explained() {
     let folder = folder();
     let local = super::stack("iotdb-local");
-    for what in ["nodes", "storage.ssd.reclaim", "cluster", "unknown-key", "(quorum)"] {
+    for what in ["nodes", "storage.ssd.reclaim", "cluster", "unknown-key", "(quorum)", "timezone"] {
         let name: String = what.chars().filter(|sign| sign.is_ascii_alphabetic()).collect();
         check(&format!("explain-{name}"), &out(&run(folder.path(), &["explain", what])));
     }

@@ -4,7 +4,7 @@ use super::lookup::plain;
 use super::{Entry, meant};
 
 /// Keys by the end of their path, with the names that others have for them, in small letters and without signs between words.
-const NAMES: [(&str, &[&str]); 19] = [
+const NAMES: [(&str, &[&str]); 21] = [
     ("cluster.pool.nodes", &["replicas", "replicacount", "members"]),
     ("cluster.image.repository", &["registry"]),
     ("cluster.image.pull_secrets", &["imagepullsecrets"]),
@@ -25,6 +25,8 @@ const NAMES: [(&str, &[&str]); 19] = [
     ("pool.grace", &["terminationgraceperiodseconds", "terminationgraceperiod", "shutdown"]),
     ("pool.ready_within", &["startup", "startupprobe", "livenessprobe", "readinessprobe", "probe"]),
     ("iotdb.settings", &["config", "extraconfig", "configuration"]),
+    ("tdengine.settings", &["timezone", "tz"]),
+    ("kaiwudb.settings", &["timezone", "tz"]),
     ("pod.node_selector", &["affinity", "nodeaffinity"]),
     ("kaiwudb.insecure", &["tls", "ssl"]),
 ];

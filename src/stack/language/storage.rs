@@ -54,7 +54,7 @@ pub(in crate::stack) const TIER: [Key; 14] = [
     Key::new(
         "prepare",
         Shape::Word(|| vec!["create", "expect"]),
-        "For `local`: who makes the directories. `create`: Jobs of the plan; `expect`: they only look whether the directories are there and empty.",
+        "For `local`: who makes the directories. `create`: Jobs of the plan; `expect`: they only look whether the directories are there and empty. It needs `paths` in `[stack]`.",
     )
     .default("nobody looks")
     .example("\"create\""),
