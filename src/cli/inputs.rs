@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use toml::de::DeTable;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
 
 use super::exit::Failure;
 use crate::stack::diagnostics::line_and_column;
@@ -40,7 +41,7 @@ impl InputOptions {
         let variable = |(name, value): (String, String)| {
             let from = name.clone();
             let name = name.strip_prefix(VARIABLE)?.to_owned();
-            Some(GivenInput { name, value, from })
+            Some(GivenInput { name, value, from, is_for_all: true })
         };
         let text = |it: std::ffi::OsString| it.into_string().ok();
         let variables = std::env::vars_os().filter_map(|(name, it)| Some((text(name)?, text(it)?)));
@@ -53,6 +54,7 @@ impl InputOptions {
             name: name.clone(),
             value: value.clone(),
             from: format!("--set {name}"),
+            is_for_all: false,
         }));
         Ok(given)
     }
@@ -78,19 +80,32 @@ fn of_file(path: &Path) -> Result<Vec<GivenInput>, Failure> {
         let what = format!("{shown} is no TOML: {} in line {line}", error.message());
         Failure::new(what, "write a line `NAME = VALUE` for each input, texts in quotes")
     })?;
-    let mut given = Vec::new();
-    for (name, value) in table.get_ref() {
-        let (name, written) = (name.get_ref(), &text[value.span()]);
-        // A table of lines stands under its header, and its own text is only that.
-        if written.starts_with('[') && value.get_ref().is_table() {
-            let what = format!("{shown} has the input `{name}` under a header");
-            return Err(Failure::new(what, format!("write it in one line, `{name} = {{ ... }}`")));
+    let given = table.get_ref().iter().map(|(name, value)| GivenInput {
+        name: name.get_ref().clone().into_owned(),
+        value: in_one_piece(value, &text),
+        from: shown.clone(),
+        is_for_all: false,
+    });
+    Ok(given.collect())
+}
+
+/// A value as it would stand behind `=`. A table of dotted keys or under a header is spread over the file, and its own place is
+/// only that of its name.
+fn in_one_piece(value: &Spanned<DeValue<'_>>, text: &str) -> String {
+    let is_spread = |value: &Spanned<DeValue<'_>>| {
+        value.get_ref().is_table() && !text[value.span()].starts_with('{')
+    };
+    match value.get_ref() {
+        DeValue::Table(table) if is_spread(value) => {
+            let pairs = table.iter().map(|(key, value)| {
+                format!("{} = {}", &text[key.span()], in_one_piece(value, text))
+            });
+            format!("{{ {} }}", pairs.collect::<Vec<String>>().join(", "))
         }
-        given.push(GivenInput {
-            name: name.clone().into_owned(),
-            value: written.to_owned(),
-            from: shown.clone(),
-        });
+        DeValue::Array(items) if items.iter().any(is_spread) => {
+            let items: Vec<String> = items.iter().map(|item| in_one_piece(item, text)).collect();
+            format!("[{}]", items.join(", "))
+        }
+        _ => text[value.span()].to_owned(),
     }
-    Ok(given)
 }

@@ -5,6 +5,7 @@
 mod apart;
 mod exposure;
 mod members;
+mod modules;
 mod moved;
 mod names;
 mod settings;
@@ -59,5 +60,6 @@ fn check_all(stack: &Stack, found: &mut Findings) {
     settings::check(stack, found);
     users::check(stack, found);
     exposure::check(stack, found);
+    modules::check(stack, found);
     moved::check(stack, found);
 }

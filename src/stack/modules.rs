@@ -7,9 +7,11 @@ mod call;
 mod declared;
 mod expression;
 mod files;
+mod given;
 mod page;
 mod scope;
 pub mod source;
+mod tables;
 mod tree;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +27,7 @@ use crate::stack::names;
 use crate::stack::syntax::tear;
 use call::Call;
 pub use files::ModuleFiles;
+pub use given::GivenInput;
 pub use page::page;
 use scope::{Inputs, Scope};
 use source::Remote;
@@ -42,9 +45,6 @@ const USES_MAX: usize = 10_000;
 /// How much text a stack may come to, in bytes, with all it uses and all that is put in the place of expressions.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Tables that modules have.
-const TABLES: [&str; 6] = ["inputs", "outputs", "storage", "cluster", "module", "moved"];
-
 /// What a stack is given beside its file.
 pub struct Surroundings<'a> {
     /// The folder that paths of modules begin in.
@@ -55,17 +55,6 @@ pub struct Surroundings<'a> {
     pub fetch: &'a dyn Fn(&Remote) -> Result<PathBuf, String>,
     /// Inputs from elsewhere, the last of one name counts.
     pub inputs: Vec<GivenInput>,
-}
-
-/// An input that does not stand in the stack.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GivenInput {
-    /// Its name.
-    pub name: String,
-    /// Its value, in TOML or as a plain text.
-    pub value: String,
-    /// Where it comes from, for messages: `--set`, a file.
-    pub from: String,
 }
 
 /// For surroundings without a network.
@@ -116,10 +105,12 @@ pub(super) fn expand<'t>(
 ) -> (DeTable<'t>, BTreeSet<String>) {
     let mut expansion =
         Expansion { files, sources, found, used: BTreeSet::new(), size: 0, is_over: false };
-    let given = expansion.given_inputs(&surroundings.inputs);
+    let given = given::values(&surroundings.inputs, &entries, expansion.sources);
     let inputs = expansion.inputs(&mut entries, given, &(0..0));
     let level =
         Level { prefix: String::new(), folder: surroundings.folder.clone(), chain: Vec::new() };
+    // A stack has no outputs, which is told when it is read.
+    let outputs = entries.remove_entry("outputs");
     let others = ["stack", "target"].map(|key| entries.remove_entry(key));
     let parts = expansion.level(&mut entries, inputs.clone(), &level);
     let scope = Scope { inputs, ..Scope::default() };
@@ -127,6 +118,7 @@ pub(super) fn expand<'t>(
         expansion.fill(&mut value, &scope);
         entries.insert(key, value);
     }
+    entries.extend(outputs);
     tree::put(&mut entries, "storage", parts.storage);
     tree::put(&mut entries, "cluster", parts.clusters);
     if !parts.moved.is_empty() {
@@ -150,33 +142,32 @@ struct Expansion<'a, 't> {
 impl<'t> Expansion<'_, 't> {
     /// What the tables of a stack or module come to, with those of all modules it uses.
     fn level(&mut self, entries: &mut DeTable<'t>, inputs: Inputs<'t>, level: &Level) -> Parts<'t> {
-        let mut storage = tree::take(entries, "storage");
-        let mut clusters = tree::take(entries, "cluster");
-        let mut outputs = tree::take(entries, "outputs");
-        let moved = entries.remove("moved");
+        let mut storage = tables::named(entries, "storage", self.found);
+        let mut clusters = tables::named(entries, "cluster", self.found);
+        let mut outputs = tables::named(entries, "outputs", self.found);
+        let moved = tables::list(entries, "moved", self.found);
         let tiers = storage.keys().map(|name| name.get_ref().clone().into_owned()).collect();
         let mut scope = Scope { inputs, tiers, prefix: level.prefix.clone(), ..Scope::default() };
         let mut parts = self.calls(entries, &mut scope, level);
-        for table in [&mut storage, &mut clusters, &mut outputs] {
+        for table in [&mut storage, &mut outputs] {
             for (_, value) in table.iter_mut() {
                 self.fill(value, &scope);
             }
         }
         for (_, cluster) in clusters.iter_mut() {
+            self.fill_cluster(cluster, &scope);
             tree::each_tier(cluster, &mut |tier| scope.place_tier(tier));
         }
         parts.outputs = outputs
             .into_iter()
             .map(|(name, value)| (name.into_inner().into_owned(), value))
             .collect();
-        tree::add(&mut parts.storage, storage, &level.prefix);
-        tree::add(&mut parts.clusters, clusters, &level.prefix);
-        if let Some(DeValue::Array(entries)) = moved.map(Spanned::into_inner) {
-            parts.moved.extend(entries.into_iter().map(|mut entry| {
-                tree::each_address(&mut entry, &level.prefix);
-                entry
-            }));
-        }
+        tables::add(&mut parts.storage, storage, &level.prefix, self.found);
+        tables::add(&mut parts.clusters, clusters, &level.prefix, self.found);
+        parts.moved.extend(moved.into_iter().map(|mut entry| {
+            tree::each_address(&mut entry, &level.prefix);
+            entry
+        }));
         parts
     }
 
@@ -258,7 +249,13 @@ impl<'t> Expansion<'_, 't> {
         chain.push(folder.clone());
         let inner = Level { prefix: format!("{path}."), folder, chain };
         let made = self.level(&mut entries, inputs, &inner);
-        if made.clusters.is_empty() && made.storage.is_empty() && made.outputs.is_empty() {
+        let is_whole =
+            ["storage", "cluster", "outputs"].iter().all(|key| self.found.reached(&[key]));
+        if is_whole
+            && made.clusters.is_empty()
+            && made.storage.is_empty()
+            && made.outputs.is_empty()
+        {
             let message = format!("module {} declares nothing", quoted(&call.name));
             let mistake = Mistake::new(message).label(place, "no cluster, no storage, no output");
             self.found.unfit(mistake.help("a module has tables as a stack has them"));
@@ -304,30 +301,19 @@ impl<'t> Expansion<'_, 't> {
             }
         };
         self.grow(text.len(), place)?;
-        let start =
-            self.sources.add(&folder.join(FILE).display().to_string(), text, call.place.clone());
+        let start = self.sources.add(
+            &folder.join(FILE).display().to_string(),
+            text,
+            Some(call.place.clone()),
+        );
         let (document, errors) = DeTable::parse_recoverable(plain);
         for (mistake, part) in tear::told(plain, &errors) {
             let mistake = tree::shifted(mistake, start);
             self.found.torn(mistake, part.start + start..part.end + start);
         }
         let entries = tree::moved_by(document.into_inner(), start);
-        self.check_tables(&entries);
+        tables::check_of_module(&entries, self.found);
         Some((entries, start..start + text.len().min(1)))
-    }
-
-    /// Refuses what only a stack has, and what nobody has.
-    fn check_tables(&mut self, entries: &DeTable<'t>) {
-        let strange = entries.keys().filter(|key| !TABLES.contains(&key.get_ref().as_ref()));
-        for key in strange {
-            let name = key.get_ref();
-            let help = match name.as_ref() {
-                "stack" | "target" => "only the stack that uses the module says that",
-                _ => "a module has `inputs`, `outputs`, `storage`, `cluster`, `module` and `moved`",
-            };
-            let mistake = Mistake::new(format!("a module has no {}", quoted(name)));
-            self.found.misused(mistake.label(key.span(), "not of a module").help(help));
-        }
     }
 
     /// The values of what a stack or module declares as inputs.
@@ -339,22 +325,6 @@ impl<'t> Expansion<'_, 't> {
     ) -> Inputs<'t> {
         let declared = entries.remove_entry("inputs");
         declared::values(declared, given, user, self.found)
-    }
-
-    /// Inputs that were given on the command line, in files and by variables: each is a text of its own.
-    fn given_inputs(&mut self, all: &'t [GivenInput]) -> BTreeMap<String, Node<'t>> {
-        let mut inputs = BTreeMap::new();
-        for given in all {
-            let start = self.sources.add(&given.from, &given.value, 0..0);
-            let end = start + given.value.len();
-            let value = match DeValue::parse(&given.value) {
-                Ok(value) => value.into_inner(),
-                // A text need not be in quotes there.
-                Err(_) => DeValue::String(given.value.clone().into()),
-            };
-            inputs.insert(given.name.clone(), Spanned::new(start..end, value));
-        }
-        inputs
     }
 
     /// Puts values in the place of all expressions in a value.
@@ -387,6 +357,18 @@ impl<'t> Expansion<'_, 't> {
                 table.iter_mut().for_each(|(_, value)| self.fill(value, scope));
             }
             _ => {}
+        }
+    }
+
+    /// The same for a cluster. TOML has no word for "none", so a key whose expression comes to `{}` is left out.
+    fn fill_cluster(&mut self, cluster: &mut Node<'t>, scope: &Scope<'t>) {
+        let DeValue::Table(keys) = cluster.get_mut() else { return self.fill(cluster, scope) };
+        for (key, mut value) in std::mem::take(keys) {
+            let was_text = value.get_ref().is_str();
+            self.fill(&mut value, scope);
+            if !(was_text && value.get_ref().as_table().is_some_and(DeTable::is_empty)) {
+                keys.insert(key, value);
+            }
         }
     }
 

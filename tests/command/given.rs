@@ -1,6 +1,42 @@
-//! Inputs of a stack that stand in files.
+//! Inputs of a stack from the command line, from files and from variables.
 
-use super::{err, folder, run, stack};
+use super::golden::check;
+use super::{err, folder, out, program, run, stack};
+
+const STACK: &str = r#"[stack]
+name = "plant"
+
+[inputs]
+res = { type = "table", default = {} }
+tag = { type = "string", default = "a" }
+size = { type = "quantity", default = "20Gi", min = "2 GiB" }
+taints = { type = "list", default = [] }
+password_secret = { type = "string", default = "login" }
+
+[storage.ssd]
+kind = "csi"
+provisioner = "driver.example"
+reclaim = "delete"
+
+[cluster.db]
+engine = "tdengine"
+version = "3.3.7.5"
+image.tag = "${inputs.tag}"
+credentials.secret = "${inputs.password_secret}"
+pod.tolerations = "${inputs.taints}"
+
+[cluster.db.pool.data]
+role = "mixed"
+nodes = 3
+storage = { tier = "ssd", size = "${inputs.size}" }
+resources = "${inputs.res}"
+"#;
+
+fn with_stack() -> tempfile::TempDir {
+    let folder = folder();
+    std::fs::write(folder.path().join("stack.toml"), STACK).expect("written");
+    folder
+}
 
 #[test]
 fn a_broken_line_of_inputs_is_named() {
@@ -9,4 +45,45 @@ fn a_broken_line_of_inputs_is_named() {
     let output = run(folder.path(), &["validate", &stack("quickstart"), "--inputs", "site.toml"]);
     assert_eq!(output.status.code(), Some(1));
     assert!(err(&output).contains("line 2"), "{}", err(&output));
+}
+
+#[test]
+fn values_are_taken_as_people_write_them() {
+    let folder = with_stack();
+    for res in ["res.cpu = 7\nres.'memory' = '9Gi'", "[res]\ncpu = 7\nmemory = '9Gi'"] {
+        let file = format!("{res}\n[[taints]]\nkey = 'db'\noperator = 'Exists'\n");
+        std::fs::write(folder.path().join("site.toml"), file).expect("written");
+        let shown = run(
+            folder.path(),
+            &["show", "--inputs=site.toml", "--set=tag=1.10", "--set=size=5 GiB"],
+        );
+        for words in ["7 CPU, 9Gi memory, 5Gi", ":1.10", "taint db", "Secret `login`"] {
+            assert!(out(&shown).contains(words), "{words}: {}{}", out(&shown), err(&shown));
+        }
+    }
+}
+
+#[test]
+fn a_mistake_is_shown_in_the_value_that_was_given() {
+    let wrong = [
+        "validate",
+        "--set=res={cpu=2,memory=\"8GB\"}",
+        "--set=size=1Gi",
+        "--set=password=hunter2",
+    ];
+    let told = err(&run(with_stack().path(), &wrong));
+    assert!(!told.contains("hunter2"), "{told}");
+    check("error-given-inputs", &told);
+}
+
+#[test]
+fn a_variable_counts_only_for_stacks_that_declare_its_input() {
+    let folder = with_stack();
+    for (file, declares) in [("stack.toml".to_owned(), true), (stack("quickstart"), false)] {
+        let mut show = program(folder.path(), &["show", &file]);
+        show.env("TSINFRA_INPUT_tag", "ours").env("TSINFRA_INPUT_other", "1");
+        let shown = show.output().expect("the program starts");
+        assert_eq!(shown.status.code(), Some(0), "{}", err(&shown));
+        assert_eq!(out(&shown).contains(":ours"), declares);
+    }
 }

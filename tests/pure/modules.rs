@@ -22,6 +22,7 @@ pub(crate) fn read(text: &str, inputs: &[(&str, &str)]) -> Result<Stack, Mistake
         name: (*name).to_owned(),
         value: (*value).to_owned(),
         from: format!("--set {name}"),
+        is_for_all: false,
     };
     with_modules(text, inputs.iter().map(input).collect())
 }
@@ -145,5 +146,34 @@ fn the_pages_of_modules_list_their_inputs() {
             fs::write(&page, &made).unwrap();
         }
         assert_eq!(fs::read_to_string(&page).unwrap_or_default(), made, "{}", page.display());
+    }
+}
+
+#[test]
+fn only_members_of_modules_count_for_their_limit() {
+    let eleven = include_str!("modules/bad/too-many-members.toml");
+    let (_, own) = eleven.split_once("#== site\n").unwrap();
+    let stack = sound(&eleven.replace(", 11]\n", &format!("]\n{own}")), &[]);
+    let pools = stack.clusters.values().flat_map(|cluster| cluster.pools.values());
+    assert_eq!(pools.map(|pool| pool.nodes).sum::<u32>(), 11_000);
+}
+
+#[test]
+fn shipped_databases_take_what_production_needs() {
+    for name in ["iotdb-ha", "iotdb-elastic", "tdengine-ha"] {
+        let module = fs::read_to_string(folder("modules").join(name).join("module.toml")).unwrap();
+        let with = |inputs: &str| {
+            let text = format!(
+                "[stack]\nname = 'plant'\n[storage.ssd]\nkind = 'csi'\nprovisioner = 'a.example'\n\
+                 reclaim = 'delete'\n[module.db]\nsource = 'db'\n[module.db.inputs]\ntier = 'ssd'\n\
+                 {inputs}\n#== db\n{module}"
+            );
+            let it = sound(&text, &[]).clusters.remove("db.main").unwrap();
+            (it.credentials, it.protect, it.expose.kind, it.image.tag)
+        };
+        assert_eq!(with(""), (None, false, stack::ExposeKind::ClusterIp, None));
+        let all = "credentials.secret = 'a'\nprotect = true\nexpose.kind = 'load-balancer'\nimage.tag = 'b'";
+        let given = (Some("a".into()), true, stack::ExposeKind::LoadBalancer, Some("b".into()));
+        assert_eq!(with(all), given);
     }
 }

@@ -31,12 +31,17 @@ impl Sources {
         Self { text: text.to_owned(), files: vec![file], given: BTreeMap::new() }
     }
 
-    /// Adds a text that is used somewhere, and answers where it begins.
-    pub(in crate::stack) fn add(&mut self, name: &str, text: &str, used_at: Range<usize>) -> usize {
+    /// Adds a text, with the place that uses it if one does, and answers where it begins.
+    pub(in crate::stack) fn add(
+        &mut self,
+        name: &str,
+        text: &str,
+        used_at: Option<Range<usize>>,
+    ) -> usize {
         self.text.push('\n');
         let start = self.text.len();
         self.text.push_str(text);
-        self.files.push(File { name: name.to_owned(), start, used_at: Some(used_at) });
+        self.files.push(File { name: name.to_owned(), start, used_at });
         start
     }
 

@@ -123,7 +123,11 @@ pub(super) fn keys<'t>(each: &Node<'t>, found: &mut Findings) -> Vec<(Node<'t>, 
         let name = match key.get_ref() {
             DeValue::String(text) => text.clone().into_owned(),
             DeValue::Integer(number) => number.as_str().to_owned(),
-            _ => String::new(),
+            _ => {
+                let help = "write `[\"north\", \"south\"]`; to give each its values, a table: `{ north = { nodes = 5 } }`";
+                refuse("a list of `for_each` has names only".to_owned(), key.span(), help);
+                continue;
+            }
         };
         if let Err(reason) = is_name(&name) {
             let message = format!("{} is no name for a module: {reason}", quoted(&name));

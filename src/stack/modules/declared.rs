@@ -13,7 +13,6 @@ use crate::stack::diagnostics::{Mistake, quoted};
 use crate::stack::findings::Findings;
 use crate::stack::language::module::INPUT;
 use crate::stack::nearest::nearest;
-use crate::stack::quantity::Quantity;
 use crate::stack::reader::{Table, Value};
 
 const TYPES: [(&str, Type); 7] = [
@@ -28,6 +27,9 @@ const TYPES: [(&str, Type); 7] = [
 
 /// What a name has in it that asks for a secret. A stack names Secrets, and holds none.
 const SECRETS: [&str; 4] = ["password", "passwd", "pwd", "token"];
+
+/// What a name ends with that asks for the name of a Secret, and not for what that holds.
+const REFERENCES: [&str; 3] = ["secret", "secretname", "secretref"];
 
 /// The most memory a pattern may take, in bytes.
 const PATTERN_BYTES: usize = 1 << 20;
@@ -45,10 +47,10 @@ enum Type {
 }
 
 /// What an input is to be.
-struct Declared<'a> {
+struct Declared {
     kind: Type,
-    /// The least and the most, as they are written.
-    bounds: [Option<Value<'a>>; 2],
+    /// The least and the most, each also as it is written.
+    bounds: [Option<(i128, String)>; 2],
     pattern: Option<String>,
     allowed: Vec<String>,
     help: Option<String>,
@@ -88,22 +90,28 @@ pub(super) fn values<'t>(
 }
 
 /// Reads what an input is to be, and whether it has a default.
-fn read<'a>(name: &str, value: &Value<'a>, found: &mut Findings) -> Option<(Declared<'a>, bool)> {
+fn read(name: &str, value: &Value<'_>, found: &mut Findings) -> Option<(Declared, bool)> {
     let table = Table::of(value, &INPUT, found)?;
     let lower = name.to_ascii_lowercase();
-    if SECRETS.iter().any(|word| lower.contains(word)) {
+    let is_reference = REFERENCES.iter().any(|end| lower.replace(['_', '-'], "").ends_with(end));
+    if !is_reference && SECRETS.iter().any(|word| lower.contains(word)) {
         let message = format!("input {} asks for a secret, and a stack holds none", quoted(name));
-        let help = "take the name of a Kubernetes Secret instead, and hand it to `credentials = { secret = ... }`";
+        let help = "take the name of a Kubernetes Secret instead, by an input such as `password_secret`, and hand it to `credentials = { secret = ... }`";
         found.misused(Mistake::new(message).label(value.key_place(), "a secret").help(help));
     }
     let kind = table.need("type", "`type = \"string\"`", found);
     let kind = kind.and_then(|kind| kind.word("type", &TYPES, found))?;
+    check_limits(&table, kind, found);
+    let bounds = ["min", "max"].map(|key| {
+        let bound = table.get(key, found)?;
+        Some((amount(&bound, kind, found)?, bound.single(found)?))
+    });
     let text = |key, found: &mut Findings| table.get(key, found)?.text(found);
     let allowed = table.get("allowed", found);
     let allowed = allowed.map_or_else(Vec::new, |allowed| allowed.list(found));
     let declared = Declared {
         kind,
-        bounds: [table.get("min", found), table.get("max", found)],
+        bounds,
         pattern: text("pattern", found),
         allowed: allowed.iter().filter_map(|value| value.single(found)).collect(),
         help: text("help", found),
@@ -111,8 +119,23 @@ fn read<'a>(name: &str, value: &Value<'a>, found: &mut Findings) -> Option<(Decl
     Some((declared, table.has("default")))
 }
 
+/// Refuses a limit that no value of this type is held against: its writer would rely on it.
+fn check_limits(table: &Table<'_>, kind: Type, found: &mut Findings) {
+    let has_size = matches!(kind, Type::Integer | Type::Quantity | Type::Duration);
+    let sizes = (has_size, "`integer`, `quantity` or `duration`");
+    let texts = (kind == Type::Text, "`string`");
+    let limits = [("min", sizes), ("max", sizes), ("pattern", texts), ("allowed", texts)];
+    for (key, (holds, types)) in limits {
+        if let Some(limit) = table.get(key, found).filter(|_| !holds) {
+            let mistake = Mistake::new(format!("`{key}` goes with type {types} only"));
+            let mistake = mistake.label(limit.key_place(), "not for this type");
+            found.misused(mistake.help("remove it, or change `type`"));
+        }
+    }
+}
+
 /// Holds a value against what its input is to be; a value is read under the name of its input.
-fn is_such(name: &str, node: &Node<'_>, spec: &Declared<'_>, found: &mut Findings) -> bool {
+fn is_such(name: &str, node: &Node<'_>, spec: &Declared, found: &mut Findings) -> bool {
     let mut inner = DeTable::new();
     inner.insert(Spanned::new(node.span(), name.to_owned().into()), node.clone());
     let mut alone = DeTable::new();
@@ -128,52 +151,39 @@ fn is_such(name: &str, node: &Node<'_>, spec: &Declared<'_>, found: &mut Finding
     !found.flaws_at(&path)
 }
 
-fn check(value: &Value<'_>, spec: &Declared<'_>, found: &mut Findings) {
-    let amount = match spec.kind {
+/// The size of a value, where its type has one.
+fn amount(value: &Value<'_>, kind: Type, found: &mut Findings) -> Option<i128> {
+    match kind {
+        Type::Integer => {
+            value.number(i64::MIN..=i64::MAX, "write a smaller number", found).map(i128::from)
+        }
+        Type::Quantity => value.amount(found).map(|it| i128::from(it.milli())),
+        Type::Duration => value.seconds(found).map(i128::from),
+        Type::Text | Type::Flag | Type::List | Type::Table => None,
+    }
+}
+
+fn check(value: &Value<'_>, spec: &Declared, found: &mut Findings) {
+    match spec.kind {
         Type::Text => {
             if let Some(text) = value.text(found) {
                 check_text(value, &text, spec, found);
             }
-            None
-        }
-        Type::Integer => {
-            value.number(i64::MIN..=i64::MAX, "write a smaller number", found).map(i128::from)
         }
         Type::Flag => {
             value.flag(found);
-            None
         }
-        Type::Quantity => value.single(found).and_then(|text| match text.parse::<Quantity>() {
-            Ok(quantity) => Some(i128::from(quantity.milli())),
-            Err(error) => {
-                let message =
-                    format!("{} is no amount for {}: {error}", quoted(&text), value.name());
-                value.wrong(message, "not an amount", "write one such as `200Gi` or `500m`", found);
-                None
-            }
-        }),
-        Type::Duration => value.seconds(found).map(i128::from),
-        Type::List => {
-            value.list(found);
-            None
-        }
-        Type::Table => {
-            value.named(found);
-            None
-        }
-    };
-    let Some(amount) = amount else { return };
-    let bound = |at: usize, found: &mut Findings| {
-        let bound = spec.bounds[at].as_ref()?;
-        let amount = match spec.kind {
-            Type::Duration => bound.seconds(found).map(i128::from),
-            Type::Integer => bound.number(i64::MIN..=i64::MAX, "", found).map(i128::from),
-            _ => bound.single(found)?.parse::<Quantity>().ok().map(|it| i128::from(it.milli())),
-        };
-        Some((amount?, bound.single(found)?))
-    };
-    let least = bound(0, found).filter(|(least, _)| amount < *least).map(|it| (it.1, "at least"));
-    let most = bound(1, found).filter(|(most, _)| amount > *most).map(|it| (it.1, "at most"));
+        Type::List => drop(value.list(found)),
+        Type::Table => drop(value.named(found)),
+        Type::Integer | Type::Quantity | Type::Duration => check_bounds(value, spec, found),
+    }
+}
+
+fn check_bounds(value: &Value<'_>, spec: &Declared, found: &mut Findings) {
+    let Some(amount) = amount(value, spec.kind, found) else { return };
+    let [least, most] = &spec.bounds;
+    let least = least.as_ref().filter(|it| amount < it.0).map(|it| (&it.1, "at least"));
+    let most = most.as_ref().filter(|it| amount > it.0).map(|it| (&it.1, "at most"));
     if let Some((bound, what)) = least.or(most) {
         let message = format!("{} must be {what} {bound}", value.name());
         let help = spec.help.clone().unwrap_or_else(|| "the module says so".to_owned());
@@ -182,7 +192,7 @@ fn check(value: &Value<'_>, spec: &Declared<'_>, found: &mut Findings) {
 }
 
 /// Holds a text against the pattern and the words that its input allows.
-fn check_text(value: &Value<'_>, text: &str, spec: &Declared<'_>, found: &mut Findings) {
+fn check_text(value: &Value<'_>, text: &str, spec: &Declared, found: &mut Findings) {
     let help = |other: String| spec.help.clone().unwrap_or(other);
     if !spec.allowed.is_empty() && !spec.allowed.iter().any(|allowed| allowed == text) {
         let list: Vec<String> = spec.allowed.iter().map(|word| format!("`{word}`")).collect();
@@ -212,7 +222,7 @@ fn check_text(value: &Value<'_>, text: &str, spec: &Declared<'_>, found: &mut Fi
 fn lacks(
     name: &str,
     declared: &Value<'_>,
-    spec: &Declared<'_>,
+    spec: &Declared,
     user: &Range<usize>,
     found: &mut Findings,
 ) {

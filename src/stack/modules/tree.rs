@@ -51,7 +51,8 @@ pub(super) fn moved_by<'t>(table: DeTable<'t>, start: usize) -> DeTable<'t> {
     moved.collect()
 }
 
-fn value_moved_by<'t>(node: Node<'t>, start: usize) -> Node<'t> {
+/// The same of one value.
+pub(super) fn value_moved_by<'t>(node: Node<'t>, start: usize) -> Node<'t> {
     let place = at(node.span(), start);
     let value = match node.into_inner() {
         DeValue::Array(items) => {
@@ -72,17 +73,6 @@ pub(super) fn shifted(mut mistake: Mistake, start: usize) -> Mistake {
     mistake
 }
 
-/// Takes a table of named tables out of others; one that is something else stays, and is told when the stack is read.
-pub(super) fn take<'t>(entries: &mut DeTable<'t>, key: &str) -> DeTable<'t> {
-    match entries.get(key).map(Spanned::get_ref) {
-        Some(DeValue::Table(_)) => match entries.remove(key).map(Spanned::into_inner) {
-            Some(DeValue::Table(table)) => table,
-            _ => DeTable::new(),
-        },
-        _ => DeTable::new(),
-    }
-}
-
 /// Puts named tables under a key, where there are any.
 pub(super) fn put<'t>(entries: &mut DeTable<'t>, key: &'static str, table: DeTable<'t>) {
     if !table.is_empty() {
@@ -98,15 +88,6 @@ pub(super) fn put_list<'t>(entries: &mut DeTable<'t>, key: &'static str, items: 
     let items: DeArray<'t> = items.into_iter().collect();
     let value = Spanned::new(place.clone(), DeValue::Array(items));
     entries.insert(Spanned::new(place, key.into()), value);
-}
-
-/// Adds named tables to others, with something before each name.
-pub(super) fn add<'t>(all: &mut DeTable<'t>, table: DeTable<'t>, prefix: &str) {
-    for (key, value) in table {
-        let place = key.span();
-        let name = format!("{prefix}{}", key.into_inner());
-        all.insert(Spanned::new(place, name.into()), value);
-    }
 }
 
 /// Goes through the names of tiers that the pools of a cluster have their volumes from.

@@ -48,6 +48,12 @@ impl Value<'_> {
         None
     }
 
+    /// An amount of anything, or of nothing at all.
+    pub(in crate::stack) fn amount(&self, found: &mut Findings) -> Option<Quantity> {
+        let amount = spelled(&self.single(found)?).parse().ok();
+        amount.or_else(|| self.quantity(true, "write one such as `200Gi` or `500m`", found))
+    }
+
     /// An amount of whole bytes above zero; `example` shows one of the right kind.
     pub(in crate::stack) fn bytes(&self, example: &str, found: &mut Findings) -> Option<Quantity> {
         let help = format!("write a number and a unit, such as `{example}`: {BYTES_HELP}");
