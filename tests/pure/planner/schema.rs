@@ -82,7 +82,7 @@ fn hold(stack: &Stack) -> BTreeSet<Kind> {
     world.furnish(&Prerequisites::of(stack));
     let survey = block_on(survey::sight(&world, stack, |_| ())).unwrap();
     let mut all = pods_tried(&survey);
-    all.extend(helpers(stack, &survey.desired));
+    all.extend(helpers(&survey.stack, &survey.desired));
     all.extend(record_and_lock(stack, &survey.desired));
     all.extend(survey.desired.objects.into_iter().map(|(key, object)| (key, object.manifest)));
     all.iter().for_each(|(key, manifest)| assert_typed(key, manifest));
