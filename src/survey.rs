@@ -2,6 +2,8 @@
 //!
 //! Several verbs go this way, and so do tests: in `cli`, tests would plan otherwise than the verbs do.
 
+pub mod names;
+
 use crate::planner::facts::{field_managers, member_name, parts, regions};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,7 @@
 //! Which cluster of a stack a command is for.
 
 use super::exit::Failure;
+use crate::stack::parts::PartAddress;
 use crate::stack::{Cluster, Stack};
 
 /// The cluster that is named, or the only one. `how`: where this command takes its name.
@@ -12,9 +13,12 @@ pub(super) fn cluster<'a>(
     let name = |cluster: &Cluster| stack.cluster_address(&cluster.name).name().to_owned();
     let mut clusters = stack.clusters.values();
     // As it is called in messages, too.
-    let wanted = named.map(|named| named.strip_prefix("cluster.").unwrap_or(named));
-    let found = match wanted {
-        Some(wanted) => clusters.find(|cluster| name(cluster) == wanted),
+    let wanted = named.map(|named| match named.parse() {
+        Ok(PartAddress::Cluster(name)) => name,
+        _ => named.to_owned(),
+    });
+    let found = match &wanted {
+        Some(wanted) => clusters.find(|cluster| name(cluster) == *wanted),
         None => clusters.next().filter(|_| stack.clusters.len() == 1),
     };
     found.ok_or_else(|| {

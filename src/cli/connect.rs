@@ -17,6 +17,7 @@ use crate::object::Kind;
 use crate::observed::List;
 use crate::render::text::fold;
 use crate::stack::{Cluster, Stack};
+use crate::survey::names;
 use crate::wording::with_causes;
 
 /// What its help ends with.
@@ -70,10 +71,10 @@ pub(super) fn run(
 ) -> Result<Exit, Failure> {
     let source = source::stack(&options.stack.stack, target)?;
     let stack = &source.stack;
-    let cluster = chosen::cluster(stack, options.cluster.as_deref(), "after the stack's file")?;
+    let (named, how) = (options.cluster.as_deref(), "after the stack's file");
+    let cluster = chosen::cluster(stack, named, how)?;
     let ways = ways(stack, cluster, options)?;
-    let secret = certificates::key(stack, cluster);
-    if options.certs.is_some() && secret.is_none() {
+    if options.certs.is_some() && certificates::key(stack, cluster).is_none() {
         return Err(Failure::new(
             format!(
                 "{} lets in its clients without certificates",
@@ -88,14 +89,25 @@ pub(super) fn run(
             "apply the stack to a Kubernetes, and connect without --sandbox",
         ));
     };
-    let pods = List {
-        kind: Kind::Pod,
-        namespace: Some(stack.namespace.clone()),
-        labels: labels::of_serving(stack, cluster),
-    };
     let name = stack.cluster_address(&cluster.name).name().to_owned();
     planning::runtime()?.block_on(async {
+        // Whoever may only forward ports still reaches a cluster that was never renamed.
+        let (stack, unseen) = match names::made(&*live, stack).await {
+            Ok(made) => (made, None),
+            Err(unseen) => (names::first_made(stack), Some(unseen)),
+        };
+        let cluster = chosen::cluster(&stack, named, how)?;
+        let secret = certificates::key(&stack, cluster);
+        let pods = List {
+            kind: Kind::Pod,
+            namespace: Some(stack.namespace.clone()),
+            labels: labels::of_serving(&stack, cluster),
+        };
         if live.ready_pods(&pods).await?.is_empty() {
+            if let Some(unseen) = unseen {
+                let note = format!("whether the cluster had another name is not known: {unseen}");
+                screen.remark(&fold(&note, "Note: ", "      "));
+            }
             return Err(Failure::new(
                 format!("no member of cluster `{name}` is ready to serve clients"),
                 format!("see `{}`", source.called.command("status STACK")),

@@ -7,7 +7,7 @@ use clap::Args;
 use super::args::TargetOptions;
 use super::exit::{Exit, Failure};
 use super::screen::Screen;
-use super::source;
+use super::{show, source};
 use crate::desired;
 use crate::observed::Observed;
 use crate::plan::rule::Rule;
@@ -65,7 +65,7 @@ pub(super) fn run(
     if pages.is_empty() {
         let address: Address =
             options.what.parse().map_err(|_| unknown(&options.what, &entries))?;
-        pages.push(part(&address, options, target)?);
+        pages.push(part(&address, options, target, screen)?);
     }
     screen.print(&pages.join("\n"));
     Ok(Exit::Done)
@@ -91,8 +91,9 @@ fn part(
     address: &Address,
     options: &ExplainOptions,
     target: &TargetOptions,
+    screen: &Screen,
 ) -> Result<String, Failure> {
-    let stack = source::stack(&options.stack, target)?.stack;
+    let stack = show::as_new(&source::stack(&options.stack, target)?.stack, screen);
     let seen = Observed::default();
     let desired = desired::lower(&stack, &seen);
     let parts = parts::parts(&stack, &desired, &seen);

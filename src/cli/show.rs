@@ -14,6 +14,7 @@ use crate::desired;
 use crate::observed::Observed;
 use crate::render;
 use crate::stack::Stack;
+use crate::survey::names;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -55,10 +56,22 @@ pub(super) fn run(
                 format!("`tsinfra plan {file} --html FILE` makes a plan of it and writes its page"),
             ));
         }
-        Input::Stack(source) if options.json => screen.json_page(&objects(&source.stack)),
-        Input::Stack(source) => screen.print(&render::stack::text(&source.stack)),
+        Input::Stack(source) if options.json => {
+            screen.json_page(&objects(&as_new(&source.stack, screen)))
+        }
+        Input::Stack(source) => screen.print(&render::stack::text(&as_new(&source.stack, screen))),
     }
     Ok(Exit::Done)
+}
+
+/// The stack under the names that a first apply gives. Only a look could tell whether a part was made before it moved.
+pub(super) fn as_new(stack: &Stack, screen: &Screen) -> Stack {
+    if !stack.moved.is_empty() {
+        screen.remark(
+            "Note: names are those of a first apply. What was made before its [[moved]] keeps its old ones.",
+        );
+    }
+    names::first_made(stack)
 }
 
 /// The objects a stack asks for, as Kubernetes would be given them: a `List` kubectl understands.

@@ -11,6 +11,7 @@ use crate::object::{
     ANNOTATION_CERTIFICATES, ANNOTATION_NAMES, ANNOTATION_RENEWED, Kind, ObjectKey, at,
 };
 use crate::observed::Observed;
+use crate::stack::parts::made_of;
 use crate::stack::{Cluster, Stack};
 
 /// Where the certificates of a cluster are; `None`: its members have none.
@@ -21,7 +22,7 @@ pub fn key(stack: &Stack, cluster: &Cluster) -> Option<ObjectKey> {
 
 /// What the Secret of a cluster is called that was made by this name.
 pub fn name(cluster: &str) -> String {
-    format!("{cluster}-certificates")
+    format!("{}-certificates", made_of(cluster))
 }
 
 /// The Secret, without what is issued for it.

@@ -259,13 +259,13 @@ fn is_honest_end(trial: &Trial<'_>, rule: Rule) -> bool {
 
 fn may_end(trial: &Trial<'_>, consents: &[String]) -> bool {
     let consented = |name: &String| {
-        let address = format!("cluster.{name}");
+        let address = trial.stack.cluster_address(name).to_string();
         trial.consents.iter().chain(consents).any(|consent| *consent == address)
     };
     let mut clusters = trial.stack.clusters.values();
     let may_go = |cluster: &crate::stack::Cluster| !cluster.protect || consented(&cluster.name);
     let of_data = |address: &String| {
-        address.starts_with("cluster.") || address.starts_with("PersistentVolume/")
+        ["cluster.", "module.", "PersistentVolume/"].iter().any(|it| address.starts_with(it))
     };
     match trial.purpose {
         Purpose::Destroy => clusters.all(may_go),

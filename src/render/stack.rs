@@ -30,12 +30,13 @@ pub fn text(stack: &Stack) -> String {
     about_stack(stack, &mut page);
     for tier in stack.storage.values() {
         page.gap();
-        page.line(0, &format!("Storage tier `{}`: {}", tier.name, storage(stack, tier)));
+        let called = stack.tier_address(&tier.name);
+        page.line(0, &format!("Storage tier `{}`: {}", called.name(), storage(stack, tier)));
         about_tier(tier, &mut page);
     }
     for cluster in stack.clusters.values() {
         page.gap();
-        page.line(0, &heading(cluster));
+        page.line(0, &heading(stack, cluster));
         about_cluster(stack, cluster, &mut page);
     }
     page.0
@@ -146,7 +147,7 @@ fn about_tier(tier: &Tier, page: &mut Page) {
     }
 }
 
-fn heading(cluster: &Cluster) -> String {
+fn heading(stack: &Stack, cluster: &Cluster) -> String {
     let engine = driver(cluster.engine);
     let counts = engine.own_counts().iter().map(|it| match it.counted {
         Counted::SchemaReplicas => format!("schema x{}", cluster.schema_replication),
@@ -158,13 +159,13 @@ fn heading(cluster: &Cluster) -> String {
     let protected = cluster.protect.then(|| "protected".to_owned());
     let said: Vec<String> =
         std::iter::once(release).chain(dialect).chain(counts).chain(protected).collect();
-    format!("Cluster `{}`: {}", cluster.name, said.join(", "))
+    format!("Cluster `{}`: {}", stack.cluster_address(&cluster.name).name(), said.join(", "))
 }
 
 fn about_cluster(stack: &Stack, cluster: &Cluster, page: &mut Page) {
     for pool in cluster.pools.values() {
         let workload = members::workload(stack, cluster, pool);
-        page.line(1, &members_of(cluster, pool, &workload));
+        page.line(1, &members_of(stack, cluster, pool, &workload));
         about_pool(pool, page);
     }
     let group = driver(cluster.engine).words().group;
@@ -202,9 +203,11 @@ fn about_cluster(stack: &Stack, cluster: &Cluster, page: &mut Page) {
     }
 }
 
-fn members_of(cluster: &Cluster, pool: &Pool, workload: &Workload) -> String {
+fn members_of(stack: &Stack, cluster: &Cluster, pool: &Pool, workload: &Workload) -> String {
     let volumes = pool.storage().map(|(content, storage)| {
         let Storage { tier, size } = storage;
+        let called = stack.tier_address(tier);
+        let tier = called.name();
         match content {
             Content::Data => format!("{size} on tier `{tier}`"),
             other => format!("{size} for the {} on tier `{tier}`", other.title()),

@@ -231,7 +231,10 @@ impl About {
                 // Objects keep the names that their cluster had when they were made.
                 let names = with_some.flat_map(|cluster| {
                     let now = PartAddress::cluster(&cluster.name);
-                    let before = stack.moved.iter().filter(move |it| it.to == now);
+                    let before = stack
+                        .moved
+                        .iter()
+                        .filter(move |it| stack.after_moves(&it.from).as_ref() == Some(&now));
                     let before = before.map(|it| it.from.name().to_owned());
                     before.chain([cluster.name.clone()])
                 });

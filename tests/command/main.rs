@@ -13,6 +13,7 @@ mod kept;
 mod kubeconfigs;
 mod layout;
 mod load;
+mod made;
 mod pages;
 mod parts;
 mod rehearse;
