@@ -1,5 +1,5 @@
 //! What a sandbox full of members costs: a stack brought up, grown by a tenth, and that growth rehearsed,
-//! at a hundred members and at ten thousand: `cargo bench --bench crowd`. CPU time of a member beside
+//! at a hundred members and at nine thousand: `cargo bench --bench crowd`. CPU time of a member beside
 //! that of a member among a hundred: 1.0 where the work grows with the members and no faster. Before that, what
 //! `rehearse` costs with every fault at every request, for 3, 10 and 30 members.
 #![expect(clippy::print_stdout, reason = "a bench reports")]
@@ -10,6 +10,8 @@ use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 use tsinfra::apply;
 use tsinfra::apply::hold::LockRequest;
+use tsinfra::plan::graph::StepGraph;
+use tsinfra::plan::step::{Step, StepId, Until};
 use tsinfra::plan::{Plan, Purpose};
 use tsinfra::rehearsal::forecast::{self, Play};
 use tsinfra::sandbox::{Prerequisites, Sandbox};
@@ -31,9 +33,9 @@ fn main() {
         let ((trials, members), time) = timed(|| whole(members));
         println!("{members:>8}{trials:>12}{:>10.2} s CPU", time.as_secs_f64());
     }
-    println!();
+    println!("\n100,000 steps checked and ordered: {:.2} s CPU\n", ordered(100_000).as_secs_f64());
     let wanted: Vec<u32> = std::env::args().filter_map(|it| it.parse().ok()).collect();
-    let sizes = if wanted.is_empty() { vec![100, 1_000, 10_000] } else { wanted };
+    let sizes = if wanted.is_empty() { vec![100, 1_000, 9_000] } else { wanted };
     let head: String = PHASES.map(|phase| format!("{phase:>24}")).concat();
     println!("{:>8}{head}   CPU time, and of a member x that of the first row", "members");
     let mut first: Option<[f64; PHASES.len()]> = None;
@@ -48,6 +50,17 @@ fn main() {
     }
     let usage = getrusage(UsageWho::RUSAGE_SELF).expect("resource usage");
     println!("peak {} MiB", usage.max_rss() / 1024);
+}
+
+/// So many steps are ordered, each of which comes after three earlier ones.
+fn ordered(count: usize) -> Duration {
+    let id = |number| StepId(format!("create/StatefulSet/crowd/set-{number}"));
+    let step = |number: usize| {
+        let after = [number / 2, number / 3, number / 5].into_iter().filter(|it| *it < number);
+        (id(number), Step::waiting(String::new(), "", after.map(id).collect(), Until::Accepted, 0))
+    };
+    let steps = (0..count).map(step).collect();
+    timed(|| StepGraph::of(&steps).order().expect("no circle")).1
 }
 
 /// A stack of so many members is applied, and a tenth more of them is planned, rehearsed and applied.

@@ -13,6 +13,8 @@ use usage::Usage;
 const OBJECTS_A_MEMBER: usize = 3;
 /// Six members, two StatefulSets, three Services and two PodDisruptionBudgets.
 const OBJECTS_A_CLUSTER: usize = 25;
+/// IoTDB lists no more than 10,000 members in one answer.
+const ONE_CLUSTER_MAX: usize = 25_000;
 /// Members of a pool at most.
 const POOL: usize = 1_000;
 
@@ -35,6 +37,7 @@ fn main() {
     table("many clusters", &sizes, |objects| {
         stacks::clusters(objects / OBJECTS_A_CLUSTER, &[5], 0)
     });
+    let sizes: Vec<usize> = sizes.iter().map(|size| ONE_CLUSTER_MAX.min(*size)).collect();
     table("one cluster", &sizes, |objects| {
         let members = objects / OBJECTS_A_MEMBER;
         let pools = (0..members).step_by(POOL).map(|first| POOL.min(members - first));

@@ -236,11 +236,8 @@ impl Run<'_> {
     /// Runs one step, and sets `waits` once the step has to wait.
     async fn step(&self, id: &StepId, held: Option<Held<'_>>, waits: &Cell<bool>) -> (StepId, End) {
         let Self { world, plan, stop, .. } = *self;
-        let course = step::Course { world, plan, restarts: &self.restarts, stop, held };
-        let tell = |event: &Event| {
-            waits.set(matches!(event.what, What::Waiting { .. }));
-            (self.tell.borrow_mut())(event);
-        };
+        let course = step::Course { world, plan, restarts: &self.restarts, stop, waits, held };
+        let tell = |event: &Event| (self.tell.borrow_mut())(event);
         (id.clone(), step::run(&course, id, &tell).await)
     }
 }

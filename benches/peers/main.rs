@@ -74,7 +74,8 @@ fn main() {
     let peers = live::bed::build("../../benches/peers/build-tools").expect("the peers are built");
     let mut rows = Vec::new();
     for tool in TOOLS.iter().filter(|tool| all || is_said(tool.name)) {
-        let server = Server::start(&peers.join("kubectl"), is_said("starved"));
+        let server =
+            Server::start(&peers.join("kubectl"), is_said("starved"), tool.name == "tsinfra");
         rows.push(TASKS.map(|task| row(&server, &peers, tool, clusters, task)));
     }
     println!(

@@ -15,21 +15,20 @@ const TICKS_A_SECOND: f64 = 100.0;
 
 /// The control plane, with the calling thread in its network namespace.
 pub(crate) struct Server {
-    _twin: Twin,
+    twin: Option<Twin>,
     bed: Bed,
     home: TempDir,
     kubectl: PathBuf,
 }
 
 impl Server {
-    pub(crate) fn start(kubectl: &Path, is_starved: bool) -> Self {
+    pub(crate) fn start(kubectl: &Path, is_starved: bool, has_databases: bool) -> Self {
         let home = tempfile::tempdir().expect("a folder");
         let flags = ["--nodes=20", &format!("--starved={is_starved}")];
         let bed = Bed::start(&home.path().join("bed"), &flags).expect("a control plane");
         bed.enter();
-        // The twin's own lists are the server's work, too: it makes them only when it is asked.
-        let twin = Twin::looking_every(&bed.kubeconfig, Duration::from_secs(3_600));
-        let server = Self { _twin: twin, bed, home, kubectl: kubectl.to_owned() };
+        let twin = has_databases.then(|| Twin::start(&bed.kubeconfig));
+        let server = Self { twin, bed, home, kubectl: kubectl.to_owned() };
         server.administer(
             "create clusterrolebinding operator --clusterrole=cluster-admin --user=operator",
         );
@@ -84,6 +83,8 @@ impl Server {
     pub(crate) fn wait_for_sets(&self) {
         for _ in 0..100 {
             if !self.administer("get statefulsets -n large").contains(" 0/1 ") {
+                // The lists by which the twin follows pods would count as work for tsinfra.
+                self.twin.iter().for_each(Twin::stand_still);
                 return;
             }
             #[expect(

@@ -17,9 +17,9 @@ use crate::observed::{DatabaseView, Observed, Scope};
 use crate::plan::Plan;
 use crate::world::{Refused, World};
 
-/// How long new ids are gathered before the record is saved, for each ten clusters that have none yet. The record is as large
-/// as the stack: saved once a cluster, it would cost the square of the stack.
-const GATHER: Duration = Duration::from_millis(200);
+/// New ids are gathered for a second for each so many clusters, before the record is saved. The record is as large as the stack:
+/// saved once a cluster, it would cost the square of the stack.
+const CLUSTERS_A_SECOND: usize = 20;
 
 /// The record a run goes on with: as the plan means it, with the ids that were put on record since.
 /// An error says what is amiss.
@@ -114,11 +114,12 @@ impl<'a> Identities<'a> {
     }
 
     async fn save(&self) -> Result<(), End> {
-        let to_come =
-            self.record.borrow().clusters.values().filter(|it| it.cluster_id.is_empty()).count();
-        if to_come >= 10 {
-            let pause = GATHER.saturating_mul(u32::try_from(to_come / 10).unwrap_or(u32::MAX));
-            patience::breathe(self.world, Some(self.hold), self.stop, pause).await?;
+        let seconds = self.record.borrow().clusters.len() / CLUSTERS_A_SECOND;
+        let more_to_come =
+            |_: &usize| self.record.borrow().clusters.values().any(|it| it.cluster_id.is_empty());
+        for _ in (0..seconds).take_while(more_to_come) {
+            patience::breathe(self.world, Some(self.hold), self.stop, Duration::from_secs(1))
+                .await?;
         }
         let _turn = self.hold.turn().await;
         self.hold.confirm().await?;

@@ -1,6 +1,7 @@
 //! One step: look once more, act, wait until it is done.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -96,6 +97,8 @@ pub struct Course<'a> {
     pub restarts: &'a Restarts<'a>,
     /// Set once the user stops the run.
     pub stop: &'a AtomicBool,
+    /// Set by the step once it only waits, which makes room for another.
+    pub waits: &'a Cell<bool>,
     /// What a run holds; nothing only while there is nothing yet to lock.
     pub held: Option<Held<'a>>,
 }
@@ -107,6 +110,9 @@ pub type Held<'a> = (&'a LockGuard<'a>, &'a Identities<'a>);
 pub async fn run(course: &Course<'_>, id: &StepId, tell: &dyn Fn(&Event)) -> End {
     let world = course.world;
     let say = |what: What| {
+        if matches!(what, What::Waiting { .. }) {
+            course.waits.set(true);
+        }
         let event = Event { at: world.elapsed(), step: id.clone(), what };
         tell(&event);
     };
@@ -132,6 +138,7 @@ async fn carry_out(course: &Course<'_>, id: &StepId, say: &impl Fn(What)) -> Res
     let (begun, mut given_up) = (course.world.time_of_day(), 0);
     for _ in 0..TURNS_MAX {
         let acted = patience::act(course, id, &step, say).await?;
+        course.waits.set(true);
         match until(course, (&step, &begun), acted, say).await? {
             Waited::Done => return Ok(()),
             Waited::Again { uid, why } => {

@@ -75,19 +75,19 @@ async fn view_over(link: &Link, scope: &DatabaseScope, transports: Vec<Transport
             Unreadable::Refused { .. } => Silence::Everywhere(unreadable.to_string()),
             _ => Silence::Here(unreadable.to_string()),
         };
-        let read = |answers: &[Answer], login| {
-            let topology = engine.read_topology(answers).map_err(silence)?;
-            Ok(Topology { login, ..topology })
+        // Both rounds go over one connection: to forward a port costs more than all statements.
+        let both = async |session: &mut Session<'_>, answers: Vec<Answer>, login| {
+            let topology = Topology { login, ..engine.read_topology(&answers).map_err(silence)? };
+            let details = engine.detail_statements(&topology);
+            if details.is_empty() {
+                return Ok(topology);
+            }
+            let limit = TRY_LIMIT + PART_LIMIT.saturating_mul(parts(&details));
+            let answers =
+                timeout(limit, session.ask(&details)).await.map_err(|_| late(limit))??;
+            engine.read_details(&answers, topology).map_err(silence)
         };
-        let topology = asked.ask(&engine.topology_statements(), TRY_LIMIT, read).await?;
-        let details = engine.detail_statements(&topology);
-        if details.is_empty() {
-            return Ok(topology);
-        }
-        let limit = TRY_LIMIT + PART_LIMIT.saturating_mul(parts(&details));
-        let read =
-            |answers: &[Answer], _| engine.read_details(answers, topology.clone()).map_err(silence);
-        asked.ask(&details, limit, read).await
+        asked.ask(&engine.topology_statements(), TRY_LIMIT, both).await
     };
     match seen.await {
         Ok(topology) => DatabaseView::Seen(topology),
@@ -112,8 +112,8 @@ pub(crate) async fn holdings(
         return Err("no member is ready".to_owned());
     }
     let asked = Asked { link, scope, transports: &transports, logins: &logins };
-    let read = |answers: &[Answer], _| {
-        let held = engine.read_holdings(answers, topology);
+    let read = async |_: &mut Session<'_>, answers: Vec<Answer>, _| {
+        let held = engine.read_holdings(&answers, topology);
         held.map_err(|unreadable| Silence::Everywhere(unreadable.to_string()))
     };
     asked.ask(&statements, limit, read).await
@@ -129,7 +129,7 @@ pub(crate) async fn why_it_stays(link: &Link, scope: &DatabaseScope, id: i64) ->
         match driver(scope.engine).why_it_stays(id, &answers) {
             Inquiry::Over(why) => return why,
             Inquiry::Ask(statement) => {
-                let read = |answers: &[Answer], _| {
+                let read = async |_: &mut Session<'_>, answers: Vec<Answer>, _| {
                     answers.first().cloned().ok_or_else(|| Silence::Here("no answer".to_owned()))
                 };
                 answers.push(asked.ask(&[statement], TRY_LIMIT, read).await.ok()?);
@@ -157,13 +157,16 @@ impl Asked<'_> {
         &self,
         statements: &[Statement],
         limit: Duration,
-        read: impl Fn(&[Answer], Login) -> Result<T, Silence>,
+        read: impl AsyncFn(&mut Session<'_>, Vec<Answer>, Login) -> Result<T, Silence>,
     ) -> Result<T, String> {
         let mut tried = Vec::new();
         for transport in self.transports.iter().take(TRIES) {
             let answers = timeout(limit, self.answers(transport, statements)).await;
-            let answers = answers.map_err(|_| late(limit)).flatten();
-            match answers.and_then(|(answers, login)| read(&answers, login)) {
+            let read = match answers.map_err(|_| late(limit)).flatten() {
+                Ok((mut session, answers, login)) => read(&mut session, answers, login).await,
+                Err(silence) => Err(silence),
+            };
+            match read {
                 Ok(read) => return Ok(read),
                 Err(Silence::Everywhere(why)) => return Err(why),
                 Err(Silence::Here(why)) => tried.push((transport.name().to_owned(), why)),
@@ -172,12 +175,12 @@ impl Asked<'_> {
         Err(summed_up(&tried))
     }
 
-    /// What one member answers.
-    async fn answers(
-        &self,
-        transport: &Transport,
+    /// What one member answers, and the session for further questions.
+    async fn answers<'a>(
+        &'a self,
+        transport: &'a Transport,
         statements: &[Statement],
-    ) -> Result<(Vec<Answer>, Login), Silence> {
+    ) -> Result<(Session<'a>, Vec<Answer>, Login), Silence> {
         let open = transport.open(self.link, self.scope).await?;
         let mut session = Session::over(open, driver(self.scope.engine), self.logins);
         let asked = async {
@@ -186,7 +189,7 @@ impl Asked<'_> {
         };
         match asked.await {
             Err(Silence::Here(why)) => Err(Silence::Here(session.reason().await.unwrap_or(why))),
-            others => others,
+            others => others.map(|(answers, login)| (session, answers, login)),
         }
     }
 }

@@ -117,7 +117,11 @@ pub(crate) fn live_object(kind: Kind, mut value: Value) -> (ObjectKey, LiveObjec
     let text = |name: &str| value["metadata"][name].as_str().unwrap_or_default().to_owned();
     let namespace = kind.namespaced().then(|| text("namespace"));
     let key = ObjectKey { kind, namespace, name: text("name") };
-    (key, LiveObject::owned(value, managers(&managed)))
+    // Nobody applies pods or Nodes, so that nobody asks who owns their fields.
+    match kind {
+        Kind::Pod | Kind::Node => (key, LiveObject::of(value)),
+        _ => (key, LiveObject::owned(value, managers(&managed))),
+    }
 }
 
 /// Who owns which fields. Status is the controllers' own and left out; `scale` is not: that is how

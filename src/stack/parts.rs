@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::OnceLock;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -132,44 +133,58 @@ impl<'de> Deserialize<'de> for PartAddress {
 
 /// What parts are called by now, by what they were called when their objects were made. A part that
 /// is not in it is still called so.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Names(BTreeMap<PartAddress, PartAddress>);
+pub struct Names {
+    by_made: BTreeMap<PartAddress, PartAddress>,
+    /// The other way round, once that is asked: every part of every module is in here.
+    #[serde(skip)]
+    by_now: OnceLock<BTreeMap<PartAddress, PartAddress>>,
+}
+
+impl PartialEq for Names {
+    fn eq(&self, other: &Self) -> bool {
+        self.by_made == other.by_made
+    }
+}
 
 impl Names {
     /// Whether every part is called as it was made.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.by_made.is_empty()
     }
 
     /// The parts that are called otherwise than they were made, with what they are called.
     pub fn iter(&self) -> impl Iterator<Item = (&PartAddress, &PartAddress)> {
-        self.0.iter()
+        self.by_made.iter()
     }
 
     /// Notes what a part is called by now.
     pub fn call(&mut self, made: PartAddress, now: PartAddress) {
+        self.by_now.take();
         if made == now {
-            self.0.remove(&made);
+            self.by_made.remove(&made);
         } else {
-            self.0.insert(made, now);
+            self.by_made.insert(made, now);
         }
     }
 
     /// Keeps some, by what they were made as.
     pub fn retain(&mut self, mut keep: impl FnMut(&PartAddress) -> bool) {
-        self.0.retain(|made, _| keep(made));
+        self.by_now.take();
+        self.by_made.retain(|made, _| keep(made));
     }
 
     /// What a part is called by now.
     pub fn now(&self, made: &PartAddress) -> PartAddress {
-        self.0.get(made).unwrap_or(made).clone()
+        self.by_made.get(made).unwrap_or(made).clone()
     }
 
     /// What the part that is called so by now was made as.
     pub fn made(&self, now: &PartAddress) -> PartAddress {
-        let renamed = self.0.iter().find(|(_, called)| *called == now);
-        renamed.map_or(now, |(made, _)| made).clone()
+        let turned =
+            || self.by_made.iter().rev().map(|(made, now)| (now.clone(), made.clone())).collect();
+        self.by_now.get_or_init(turned).get(now).unwrap_or(now).clone()
     }
 }
 

@@ -48,7 +48,7 @@ fn requests_grow_with_what_changes_and_not_with_the_stack() {
     let folder = tempfile::tempdir().expect("a folder");
     let bed = Bed::start(&folder.path().join("bed"), &[]).expect("a control plane");
     bed.enter();
-    let _twin = Twin::start(&bed.kubeconfig);
+    let twin = Twin::start(&bed.kubeconfig);
     let (user, stack) = (
         Ordinary::new("large", &bed.kubeconfig, folder.path()),
         large::clusters(CLUSTERS, &[1], 0),
@@ -66,6 +66,7 @@ fn requests_grow_with_what_changes_and_not_with_the_stack() {
         assert!((1..CLUSTERS).contains(&created.with(&[shared])), "{shared}: {created:#?}");
     }
 
+    twin.stand_still();
     let unchanged = run(0, &["plan", "--detailed-exitcode"]);
     let counts = (unchanged.with(&["limit=500"]), unchanged.with(&["GET "]), unchanged.0.len());
     assert_eq!(counts, (7, 10, 10), "{unchanged:#?}");

@@ -19,7 +19,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -51,6 +51,7 @@ pub(crate) struct Twin {
 pub(crate) struct Shared {
     begun: Instant,
     stopped: AtomicBool,
+    stands_still: AtomicBool,
     state: Mutex<State>,
     looks: Looks,
 }
@@ -79,15 +80,10 @@ impl Twin {
     /// Starts to listen and to follow the API server of this kubeconfig, both in the network
     /// namespace of the calling thread.
     pub(crate) fn start(kubeconfig: &Path) -> Self {
-        Self::looking_every(kubeconfig, Duration::from_millis(250))
-    }
-
-    /// The same, with this pause between two looks at the API server while nobody asks a database.
-    pub(crate) fn looking_every(kubeconfig: &Path, period: Duration) -> Self {
         let shared = Arc::new(Shared::begun_now());
         let following = Arc::clone(&shared);
         let kubeconfig = kubeconfig.to_owned();
-        thread::spawn(move || pods::follow(&kubeconfig, period, &following));
+        thread::spawn(move || pods::follow(&kubeconfig, &following));
         for (engine, port) in PORTS {
             let listener = TcpListener::bind(("0.0.0.0", port)).expect("the twin's port is free");
             let listening = Arc::clone(&shared);
@@ -102,6 +98,11 @@ impl Twin {
             });
         }
         Self { shared }
+    }
+
+    /// Follows the API server no more, and answers by the last look: for who counts the server's work while no pod changes.
+    pub(crate) fn stand_still(&self) {
+        self.shared.stands_still.store(true, Ordering::Relaxed);
     }
 
     /// Lets in this user alone at a cluster; the vendor's default otherwise.
@@ -140,8 +141,8 @@ impl Drop for Twin {
 
 impl Shared {
     fn begun_now() -> Self {
-        let (stopped, state) = (AtomicBool::new(false), Mutex::default());
-        Self { begun: Instant::now(), stopped, state, looks: Looks::default() }
+        let (stopped, stands_still, state) = Default::default();
+        Self { begun: Instant::now(), stopped, stands_still, state, looks: Looks::default() }
     }
 
     pub(crate) fn is_stopped(&self) -> bool {

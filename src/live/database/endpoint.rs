@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::execute::tell;
 use super::login::Logins;
 use super::transport::Transport;
-use super::{Asked, Silence, TRY_LIMIT};
+use super::{Asked, Session, Silence, TRY_LIMIT};
 use crate::certificates::CLIENT_FILES;
 use crate::live::request::Link;
 use crate::live::scripted::{Reaction, server};
@@ -38,8 +38,8 @@ impl Endpoint {
     async fn look(&self) -> Topology {
         let engine = driver(EngineKind::Kaiwudb(Branch::Kwdb));
         let Self { link, scope, logins, transports } = self;
-        let read = |answers: &[Answer], _| {
-            engine.read_topology(answers).map_err(|odd| Silence::Here(odd.to_string()))
+        let read = async |_: &mut Session<'_>, answers: Vec<Answer>, _| {
+            engine.read_topology(&answers).map_err(|odd| Silence::Here(odd.to_string()))
         };
         let asked = Asked { link, scope, transports, logins };
         asked.ask(&engine.topology_statements(), TRY_LIMIT, read).await.expect("a view of itself")

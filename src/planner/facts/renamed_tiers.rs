@@ -44,12 +44,20 @@ fn is_same(input: &PlanInput<'_>, (was, old): (&str, &Value), (is, new): (&str, 
 
 /// New tiers with the one that each was, and the StatefulSets whose members have volumes of it.
 pub fn renamed<'a>(input: &PlanInput<'a>) -> BTreeMap<&'a str, (&'a str, Vec<ObjectKey>)> {
+    let pools = input.desired.clusters.values().flat_map(|cluster| &cluster.pools);
+    among(input, pools.map(|pool| &pool.set))
+}
+
+fn among<'a, 's>(
+    input: &PlanInput<'a>,
+    sets: impl Iterator<Item = &'s ObjectKey>,
+) -> BTreeMap<&'a str, (&'a str, Vec<ObjectKey>)> {
     let mut found: BTreeMap<&str, (&str, Vec<ObjectKey>)> = BTreeMap::new();
     let is_there =
         |tier: &str| ownership::owned(input).any(|(_, live)| live.label(LABEL_TIER) == Some(tier));
-    for pool in input.desired.clusters.values().flat_map(|cluster| &cluster.pools) {
-        let live = input.observed.objects.get(&pool.set).map(|live| &*live.value);
-        let wanted = input.desired.objects.get(&pool.set).map(|object| &object.manifest);
+    for set in sets {
+        let live = input.observed.objects.get(set).map(|live| &*live.value);
+        let wanted = input.desired.objects.get(set).map(|object| &object.manifest);
         let (Some(live), Some(wanted)) = (live, wanted) else { continue };
         for content in Content::ALL {
             let templates = claim_template(live, content).zip(claim_template(wanted, content));
@@ -61,7 +69,7 @@ pub fn renamed<'a>(input: &PlanInput<'a>) -> BTreeMap<&'a str, (&'a str, Vec<Obj
                 && is_same(input, (was, old), (is, new))
             {
                 let (_, sets) = found.entry(is).or_insert_with(|| (was, Vec::new()));
-                sets.push(pool.set.clone());
+                sets.push(set.clone());
             }
         }
     }
@@ -70,5 +78,5 @@ pub fn renamed<'a>(input: &PlanInput<'a>) -> BTreeMap<&'a str, (&'a str, Vec<Obj
 
 /// Whether the claims of a StatefulSet only differ because a tier has another name.
 pub fn is_all_that_differs(input: &PlanInput<'_>, set: &ObjectKey) -> bool {
-    renamed(input).values().any(|(_, sets)| sets.contains(set))
+    !among(input, [set].into_iter()).is_empty()
 }

@@ -77,12 +77,13 @@ pub fn steps(
     if let Some((_, _, pool)) = input.desired.pool_of(key) {
         expand_storage::expansions(input, plan, pool, &after);
     }
-    let grown = plan.steps.iter().filter(|(_, step)| {
-        let claim = step.action.object().filter(|_| matches!(step.action, Action::Expand { .. }));
-        claim.and_then(ObjectKey::set_of_claim).as_ref() == Some(key)
-            && !step.after.contains(&create_id(key))
-    });
-    after.extend(grown.map(|(id, _)| id.clone()));
+    let grown =
+        input.observed.claims_of(key).map(|(claim, _)| StepId::from(StepName::Expand(claim)));
+    after.extend(
+        grown.filter(|id| {
+            plan.steps.get(id).is_some_and(|step| !step.after.contains(&create_id(key)))
+        }),
+    );
     let orphan: StepId = StepName::Orphan(key).into();
     let uid = live.uid().to_owned();
     let members = live.number("/spec/replicas").and_then(|members| usize::try_from(members).ok());

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -16,6 +17,7 @@ use serde_json::Value;
 use super::Shared;
 use super::order::Newcomers;
 
+const PERIOD: Duration = Duration::from_millis(250);
 const CLUSTER: &str = "tsinfra.dev/cluster";
 
 /// Something of each object, by namespace and name.
@@ -44,7 +46,7 @@ pub(crate) struct Member {
 
 /// Reads pods and claims until the twin is stopped. An API server that does not answer changes
 /// nothing: the processes it knew of would go on running.
-pub(crate) fn follow(kubeconfig: &Path, period: Duration, shared: &Shared) {
+pub(crate) fn follow(kubeconfig: &Path, shared: &Shared) {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
@@ -52,11 +54,13 @@ pub(crate) fn follow(kubeconfig: &Path, period: Duration, shared: &Shared) {
         let mut newcomers = Newcomers::default();
         while !shared.is_stopped() {
             let number = shared.looks.begin();
-            if let Some(seen) = look(&client, &mut newcomers).await {
+            if !shared.stands_still.load(Ordering::Relaxed)
+                && let Some(seen) = look(&client, &mut newcomers).await
+            {
                 shared.update(&seen);
             }
             shared.looks.end(number);
-            let _ = tokio::time::timeout(period, shared.looks.asked()).await;
+            let _ = tokio::time::timeout(PERIOD, shared.looks.asked()).await;
         }
     });
 }

@@ -63,6 +63,7 @@ impl World for Counting {
     }
 
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), Refused> {
+        self.count("saves", 1);
         self.count("items saved", inventory.items.len());
         self.sandbox.save_inventory(inventory).await
     }
