@@ -23,7 +23,7 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::{
     admission, capacity, certificates, consent, database_identity, directories, drift, idle,
     interrupted_destroy, kept_data, larger_claims, leaving, leaving_claims, login, loss, machines,
-    memory, missing_volumes, objects, quorum, releases, renamed, shape, stale_claims,
+    memory, missing_volumes, objects, quorum, releases, renamed, shape, stale_claims, state_size,
     static_volumes, tiers, versions, volume_owner, warnings,
 };
 use crate::planner::steps::{
@@ -70,6 +70,7 @@ pub fn part(input: &PlanInput<'_>, selection: &Selection) -> Plan {
         Purpose::Apply => {
             shape::names(input, &mut draft);
             shape::shape(input, &mut draft);
+            state_size::check(input, &mut draft);
             login::check(input, &mut draft);
             login::tell_insecure(input, &mut draft);
             certificates::check(input, &mut draft);

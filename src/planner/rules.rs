@@ -35,3 +35,4 @@ pub mod consent;
 pub mod warnings;
 pub mod idle;
 pub mod releases;
+pub mod state_size;

@@ -205,3 +205,22 @@ fn clusters_that_restart_side_by_side_break_no_rule() {
         12
     );
 }
+
+#[test]
+fn a_stack_whose_state_would_not_fit_is_refused() {
+    let refusals = |pools| {
+        let text = stacks::clusters(1, &vec![1_000; pools], 0);
+        let stack = tsinfra::stack::read("large.toml", &text).expect("a stack");
+        let blocked = plan(&Sandbox::in_memory(), &stack).blocked;
+        blocked.into_iter().map(|it| it.address).collect::<Vec<_>>()
+    };
+    assert_eq!(refusals(29), [""; 0]);
+    assert_eq!(refusals(30), ["ConfigMap/large/tsinfra-large"]);
+}
+
+#[test]
+fn the_ids_of_many_databases_are_saved_together() {
+    let (world, stack) = Counting::of(60, 2);
+    apply_all(&world, &stack);
+    assert!(world.counts.borrow()["saves"] <= 4, "{:?}", world.counts);
+}
