@@ -23,6 +23,7 @@ use crate::plan::step::Action;
 use crate::sandbox::Cluster;
 use crate::stack::parts::PartAddress;
 use crate::stack::{Cluster as Declared, Reclaim, Stack};
+use crate::survey::names::first_made;
 
 /// Who acts, and what may be known of it.
 #[derive(Clone, Copy, Debug)]
@@ -89,7 +90,7 @@ impl Rules {
     pub fn over(cluster: &Cluster, stack: &Stack) -> Self {
         let record = cluster.get(&Inventory::key(&stack.namespace, &stack.name));
         let record = record.and_then(|record| Inventory::from_config_map(record).ok());
-        let names = record.map(|record| record.names).unwrap_or_default();
+        let names = record.map_or_else(|| first_made(stack).names, |record| record.names);
         let keeping = stack.storage.values().filter(|tier| tier.reclaim == Reclaim::Retain);
         let keeping: Vec<PartAddress> = keeping.map(|tier| PartAddress::tier(&tier.name)).collect();
         let moved = stack.moved.iter().map(|it| &it.from);
@@ -116,7 +117,9 @@ impl Rules {
             voting: voting.collect(),
             engines: engines.collect(),
             keeping: keeping.map(|tier| tier.name().to_owned()).collect(),
-            prepared: prepared.map(|tier| tier.name.clone()).collect(),
+            prepared: prepared
+                .map(|tier| names.made(&PartAddress::tier(&tier.name)).name().to_owned())
+                .collect(),
             ..Self::default()
         };
         rules.remember_foreign(cluster, |key| {
