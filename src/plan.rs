@@ -10,6 +10,7 @@ pub mod growth;
 pub mod identity;
 pub mod job;
 pub mod labels;
+pub mod leaders;
 pub mod region_impact;
 pub mod remedy;
 pub mod rule;
@@ -48,7 +49,7 @@ pub use basis::{Basis, Connection, Membership};
 /// members that are not known are passed over, so those may only be what is shown; but a step that
 /// is half understood must not run, nor a check be left out: in [`Step`] and [`Basis`], and in what
 /// they hold, any member, action, expectation or wait that is not known refuses the whole file.
-pub const PLAN_FORMAT: Format = Format { major: 1, minor: 12 };
+pub const PLAN_FORMAT: Format = Format { major: 1, minor: 13 };
 
 /// Everything an apply does, decided beforehand.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

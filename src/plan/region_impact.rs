@@ -3,6 +3,8 @@
 use db_engine::cluster::EngineKind;
 use serde::{Deserialize, Serialize};
 
+use super::leaders::LeaderCounts;
+
 /// The impact for one cluster whose storing members change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegionImpact {
@@ -29,6 +31,9 @@ pub struct RegionImpact {
     /// Region groups of several replicas on several machines that are all in one zone now, where there are others.
     #[serde(default)]
     pub in_one_zone: u64,
+    /// Who leads how many groups before anything moves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaders: Option<LeaderCounts>,
     /// What new members come to hold while nothing is moved.
     pub comes: Option<Comes>,
     /// What moves as members go; or what moves, or would have to, for new members to have their share at once.

@@ -16,7 +16,7 @@ use crate::plan::{Change, FieldChange, Operation, Plan};
 use crate::stack::Move;
 
 /// Version of the plan JSON: a new minor number only adds, a new major number changes.
-pub const FORMAT_VERSION: &str = "1.10";
+pub const FORMAT_VERSION: &str = "1.11";
 
 /// A plan. Nothing in it is secret: a plan never holds one.
 pub fn plan(plan: &Plan) -> Value {
@@ -198,10 +198,10 @@ pub fn lock_taken_over(dead: &Lock) -> Value {
 
 /// A lock, for programs.
 pub fn lock(lock: &Lock) -> Value {
-    let Lock { holder, purpose, acquired, renewed, epoch, begun, more_begun: _ } = lock;
+    let Lock { holder, purpose, acquired, renewed, epoch, begun, more_begun } = lock;
     json!({
         "holder": holder, "purpose": purpose, "acquired": acquired, "renewed": renewed,
-        "epoch": epoch, "begun": begun,
+        "epoch": epoch, "begun": begun, "more_begun": more_begun,
     })
 }
 

@@ -1,43 +1,17 @@
 //! How evenly members lead what is stored, in one line.
 
-use std::collections::BTreeSet;
-
-use db_engine::engine::Topology;
-use db_engine::placement::layout::Layout;
-use db_engine::placement::leaders::balance;
+use crate::plan::leaders::LeaderCounts;
 
 /// Members whose numbers are listed one by one; of more the least and the most are told.
 const LISTED_MAX: usize = 12;
 
-/// How many groups each member leads, and how many it could, most first. `None`: not all members take part, or there is
-/// nothing to share out.
-pub(super) fn line(topology: &Topology, groups: &str) -> Option<String> {
-    let layout = topology.layout.as_deref()?;
-    // Leaders change while something goes on, and who is away leads nothing.
-    if topology.why_not_idle().is_some() || !topology.all_run() {
-        return None;
-    }
-    let holders: BTreeSet<u32> = layout.all_holders().iter().copied().collect();
-    let of_holders = |leads: Vec<u32>| {
-        let mut leads: Vec<u32> = holders.iter().map(|member| leads[*member as usize]).collect();
-        leads.sort_unstable_by(|one, other| other.cmp(one));
-        leads
-    };
-    let (now, best) = (of_holders(led(layout)?), of_holders(balance(layout).leads));
+/// How many of these groups each member leads, and how many it could.
+pub(super) fn line(LeaderCounts { now, best }: &LeaderCounts, groups: &str) -> String {
     let how = match now == best {
         true => "as even as can be".to_owned(),
-        false => format!("{} would be possible", told(&best)),
+        false => format!("{} would be possible", told(best)),
     };
-    (holders.len() > 1).then(|| format!("Leaders of {groups}: {} ({how})", told(&now)))
-}
-
-/// How many groups each member leads, by its place; `None`: nobody leads one of them.
-fn led(layout: &Layout) -> Option<Vec<u32>> {
-    let mut leads = vec![0; layout.members().len()];
-    for group in layout.groups() {
-        leads[layout.leader(group)? as usize] += 1;
-    }
-    Some(leads)
+    format!("Leaders of {groups}: {} ({how})", told(now))
 }
 
 fn told(leads: &[u32]) -> String {
@@ -51,9 +25,14 @@ fn told(leads: &[u32]) -> String {
 mod tests {
     use std::sync::Arc;
 
-    use db_engine::placement::layout::{Group, Kind, Member, Replica};
+    use db_engine::engine::Topology;
+    use db_engine::placement::layout::{Group, Kind, Layout, Member, Replica};
 
     use super::*;
+
+    fn line(topology: &Topology, groups: &str) -> Option<String> {
+        Some(super::line(&LeaderCounts::of(topology)?, groups))
+    }
 
     /// Groups on the first three of some members, each led by that one.
     fn led_by(leaders: &[Option<u32>], members: u32) -> Topology {

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use db_engine::drivers::driver;
 
+use super::leaders;
 use super::text::{bytes, count, fold};
 use crate::plan::Plan;
 use crate::plan::region_impact::{Comes, Moving, RegionImpact};
@@ -79,6 +80,10 @@ pub(super) fn one(plan: &Plan, impact: &RegionImpact, is_full: bool) -> String {
         moves(&mut text, (impact, moving), evens_out, later);
     }
     if is_full {
+        if let Some(counts) = &impact.leaders {
+            let line = leaders::line(counts, &format!("{}s now", words.numbered));
+            say(&mut text, &format!("{line}."), "  ", "  ");
+        }
         impact.comes.iter().for_each(|comes| over_time(&mut text, comes));
         impact.moving.iter().for_each(|it| reckoned(&mut text, impact, it, evens_out));
     }

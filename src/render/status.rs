@@ -17,6 +17,7 @@ use crate::desired::{Desired, DesiredCluster, DesiredPool, budgets};
 use crate::lock::Lock;
 use crate::object::{Kind, LABEL_STACK, ObjectKey};
 use crate::observed::{self, DatabaseView, LiveObject, Observed};
+use crate::plan::leaders::LeaderCounts;
 use crate::stack::Stack;
 use crate::wording::capitalized;
 
@@ -193,7 +194,10 @@ fn parts(topology: &Topology, words: &Words) -> String {
     let said = all.into_iter().filter(|(_, who)| !who.is_empty());
     let said = said.map(|(what, who)| format!("{}s: {who}", capitalized(what)));
     let lines = said
-        .chain(leaders::line(topology, &format!("{}s", words.numbered)))
+        .chain(
+            LeaderCounts::of(topology)
+                .map(|it| leaders::line(&it, &format!("{}s", words.numbered))),
+        )
         .chain(topology.why_not_idle().map(|why| format!("Not at rest: {why}")));
     lines.map(|line| fold(&harmless(&line), "  ", "    ") + "\n").collect()
 }

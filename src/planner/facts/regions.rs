@@ -20,6 +20,7 @@ use db_engine::placement::layout::{Duty, Layout, Member};
 
 use crate::desired::{Desired, DesiredCluster, DesiredPool, members};
 use crate::observed::{DatabaseView, Observed};
+use crate::plan::leaders::LeaderCounts;
 use crate::plan::region_impact::RegionImpact;
 use crate::planner::facts::members::ordinal_of;
 use crate::planner::facts::regions::coming_groups::ComingGroups;
@@ -152,11 +153,13 @@ pub fn beginning(of: &RegionsOf<'_>, leaving: &BTreeSet<u32>) -> RegionImpact {
     let layout = &of.held.layout;
     let (on_one_machine, in_one_zone) = layout::together(&of.layout());
     let holders: BTreeSet<usize> = layout.all_holders().iter().map(|it| *it as usize).collect();
-    // Who leaves holds some still; who only computes is none of them.
-    let computes = |place: usize| match of.input.observed.databases.get(of.cluster) {
-        Some(DatabaseView::Seen(seen)) => seen.queriers.contains(&of.held.members[place]),
-        _ => false,
+    let topology = match of.input.observed.databases.get(of.cluster) {
+        Some(DatabaseView::Seen(seen)) => Some(seen),
+        _ => None,
     };
+    // Who leaves holds some still; who only computes is none of them.
+    let computes =
+        |place: usize| topology.is_some_and(|it| it.queriers.contains(&of.held.members[place]));
     let stores = |(place, member): &(usize, &Member)| {
         member.duty != Duty::KeepsAll && (holders.contains(place) || !computes(*place))
     };
@@ -172,6 +175,7 @@ pub fn beginning(of: &RegionsOf<'_>, leaving: &BTreeSet<u32>) -> RegionImpact {
         leaving: leaving.iter().map(|it| of.name(*it)).collect(),
         on_one_machine,
         in_one_zone,
+        leaders: topology.and_then(LeaderCounts::of),
         comes: None,
         moving: None,
     }
