@@ -25,6 +25,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::database_change::Fact;
+use db_engine::drivers::driver;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -351,7 +352,7 @@ impl Plan {
         leave.cloned().collect()
     }
 
-    /// Whether steps move what an impact says members are evened out by.
+    /// Whether steps move region groups of an impact's cluster, for whatever reason.
     pub fn evens_out(&self, impact: &RegionImpact) -> bool {
         self.steps.values().any(|step| match &step.until {
             Until::Shown { cluster, fact: Fact::Held { .. } } => {
@@ -390,7 +391,10 @@ impl Plan {
                 .iter()
                 .map(|impact| impact.bytes_moved(self.evens_out(impact)))
                 .fold(0, u64::saturating_add),
-            moves_more: self.steps.values().any(|step| self.moves_unknown_bytes(step)),
+            moves_more: self
+                .steps
+                .values()
+                .any(|step| self.moves_unknown_bytes(step) || self.sets_off_moves(step)),
             bytes_deleted: self.steps.values().map(|step| step.bytes).sum(),
             volumes_deleted: self
                 .steps
@@ -413,6 +417,23 @@ impl Plan {
         let cluster = self.called(cluster);
         let mut impacts = self.impacts.iter().filter(|impact| impact.cluster == cluster);
         step.risk == Risk::Moves && !impacts.any(|impact| impact.bytes.is_some())
+    }
+
+    /// Whether a database moves data by itself after a step: onto new members, or off those that are to store nothing.
+    fn sets_off_moves(&self, step: &Step) -> bool {
+        match &step.until {
+            Until::Shown { cluster, fact: Fact::StoresNothing { .. } } => {
+                self.basis.databases.contains_key(cluster)
+            }
+            Until::Joined { cluster, addresses, .. } => {
+                let Some(before) = self.basis.databases.get(cluster) else { return false };
+                addresses.iter().any(|address| !before.members.contains_key(address))
+                    && self
+                        .database(cluster)
+                        .is_some_and(|it| driver(it.engine).evens_out_by_itself())
+            }
+            _ => false,
+        }
     }
 
     /// The steps in the order they are shown and may be run.

@@ -27,9 +27,9 @@ use crate::planner::rules::{
     static_volumes, tiers, versions, volume_owner, warnings,
 };
 use crate::planner::steps::{
-    adopt, await_shares, forget, helper_job, label_claims, left_claims, limit_migration,
-    prepare_volume, rebalance, recycle_volume, replace_member, retire_pool, sequence, teardown,
-    unblock_database,
+    adopt, await_shares, forget, helper_job, label_claims, left_claims, lift_constraints,
+    limit_migration, prepare_volume, rebalance, recycle_volume, replace_member, retire_pool,
+    sequence, teardown, unblock_database,
 };
 use crate::stack::Stack;
 use crate::world::Draft;
@@ -64,6 +64,7 @@ pub fn part(input: &PlanInput<'_>, selection: &Selection) -> Plan {
     let mut draft = PlanDraft::default();
     shape::identity(input, &mut draft);
     match input.purpose {
+        // Nothing else can be judged while a database answers nobody.
         Purpose::Apply if unblock_database::steps(input, &mut draft) => {
             return draft.finish(input, state::known(input));
         }
@@ -94,12 +95,14 @@ pub fn part(input: &PlanInput<'_>, selection: &Selection) -> Plan {
             kept_data::tell_deferred(input, &mut draft);
             leaving_claims::tell_leaving(input, &mut draft);
             interrupted_destroy::tell_left(input, &mut draft);
+            // From here on rules and steps read the changes.
             objects::changes(input, &mut draft);
             admission::check(input, &mut draft);
             larger_claims::claims_that_expand(input, &mut draft);
             leaving::tell_lasting(input, &mut draft);
             tiers::shared_machines(input, &mut draft);
             drift::tell(input, &mut draft);
+            // The steps for those changes; all later ones are ordered against these.
             sequence::steps(input, &mut draft);
             // A volume that is cleared may be one the member that is replaced waits for.
             let cleared = recycle_volume::steps(input, &mut draft);
@@ -107,10 +110,12 @@ pub fn part(input: &PlanInput<'_>, selection: &Selection) -> Plan {
             left_claims::left_claims(input, &mut draft);
             label_claims::steps(input, &mut draft);
             retire_pool::rest(input, &mut draft);
+            lift_constraints::steps(input, &mut draft);
             let mut helpers = prepare_volume::steps(input, &mut draft);
             helpers.extend(cleared);
             helper_job::leftovers(input, &mut draft, &helpers);
             teardown::what_the_stack_dropped(input, &mut draft);
+            // Regions move after all else that is done to their cluster, and limits and notes go by those moves.
             rebalance::steps(input, &mut draft);
             await_shares::steps(input, &mut draft);
             limit_migration::steps(input, &mut draft);
@@ -134,6 +139,7 @@ pub fn part(input: &PlanInput<'_>, selection: &Selection) -> Plan {
         Purpose::Adopt => return adopt::adopt(input, draft, selection),
         Purpose::Forget => return forget::forget(input, draft, selection),
     }
+    // Only now is it known which consents agree to something.
     consent::idle_consents(input, &mut draft);
     let parts = match selection.is_all() {
         true => Parts::new(),

@@ -92,6 +92,8 @@ pub enum Fact {
         /// The address.
         address: String,
     },
+    /// No rule keeps data off members that only compute.
+    StoresAnywhere,
     /// The members at these addresses hold about as much as the others that store, on average.
     HoldShares {
         /// The addresses.
@@ -162,6 +164,7 @@ impl Fact {
             }
             Self::Quiet
             | Self::Guarded
+            | Self::StoresAnywhere
             | Self::Cut { .. }
             | Self::Has { .. }
             | Self::Replicates { .. }
@@ -180,6 +183,7 @@ impl Fact {
             Self::Queries { .. } => "the database lists its qnode".to_owned(),
             Self::Computes { .. } => "the database lists it as ReadOnly".to_owned(),
             Self::StoresNothing { .. } => "they hold nothing".to_owned(),
+            Self::StoresAnywhere => "the database shows that".to_owned(),
             Self::HoldShares { .. } => "they hold about as much as the others".to_owned(),
             Self::Follows { .. } => "another mnode leads, and its own is ready".to_owned(),
             Self::Abstains { .. } => "the database no longer lists its mnode".to_owned(),
@@ -245,6 +249,10 @@ impl Fact {
                     return Err(format!("{} holds {held}", host(address)));
                 }
             }
+            Self::StoresAnywhere if topology.open_zones.is_empty() => {
+                return Err("all zones still have their constraint".to_owned());
+            }
+            Self::StoresAnywhere => {}
             Self::HoldShares { addresses } => has_shares(topology, addresses)?,
             Self::Has { database, replicas, keep_days } => {
                 let Some(seen) = topology.databases.get(database) else {

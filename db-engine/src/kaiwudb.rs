@@ -340,6 +340,10 @@ impl Movement for Kaiwudb {
         true
     }
 
+    fn lift_constraints(&self, cluster: &ClusterSpec, seen: &Topology) -> Option<DatabaseChange> {
+        compute::lifted(&self.dialect.zones, cluster, seen)
+    }
+
     fn check_scale_out(
         &self,
         _: ScaleOut,

@@ -30,6 +30,7 @@ pub mod raise_group_counts;
 pub mod empty_members;
 pub mod rebalance;
 pub mod limit_migration;
+pub mod lift_constraints;
 pub mod prepare_volume;
 pub mod recycle_volume;
 pub mod label_claims;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::cluster::ScaleOut;
+use crate::cluster::{ClusterSpec, ScaleOut};
 use crate::database_change::DatabaseChange;
 use crate::engine::Unfit;
 use crate::placement::apart::Apart;
@@ -77,6 +77,11 @@ pub trait Movement {
     /// Whether it takes off members that are to store nothing what they hold, once it was told who they are.
     fn clears_computing_members(&self) -> bool {
         false
+    }
+
+    /// How the rules are lifted that kept data off members which only compute, where the stack has no such members any more.
+    fn lift_constraints(&self, _: &ClusterSpec, _: &Topology) -> Option<DatabaseChange> {
+        None
     }
 
     /// How the speed at which replicas move is limited to so many bytes a second for each member, or with `None` set back to

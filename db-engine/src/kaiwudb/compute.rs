@@ -2,7 +2,8 @@
 //!
 //! KaiwuDB has no such role. Seen of 3.2.1: ranges keep off nodes of a locality where each zone says so, in YAML, which its
 //! documentation does not have. Two system tables have zones of their own. The database's own ranges are to have five replicas:
-//! with a fifth node that takes none they wait for one for ever, so they are given three, as all else has.
+//! with a fifth node that takes none they wait for one for ever, so they are given three where all else has three. Both are set
+//! back once the last such node has left.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +19,12 @@ pub const LOCALITY: &str = "role=compute";
 
 /// What a zone says that keeps its ranges off them.
 pub const OFF: &str = "[-role=compute]";
+
+/// What a zone says whose ranges may be on any node.
+pub const ANYWHERE: &str = "[]";
+
+/// How many replicas the database's own ranges are to have in a new cluster.
+const OWN_REPLICAS: u32 = 5;
 
 /// Those of the zones that every cluster of a release has whose ranges may come onto nodes that only compute, by what each says.
 /// Zones of users go by the default one unless they say otherwise; one for a table of time series would have those for its parts
@@ -35,8 +42,8 @@ pub fn due(all: &Zones, cluster: &ClusterSpec, topology: &Topology) -> Option<Da
     let first = cluster.queriers.first()?;
     let said = all.keep_off?;
     let zones = Some(&topology.open_zones).filter(|zones| !zones.is_empty())?;
-    let fewer = all.of_five.iter();
-    let fewer = fewer.map(|zone| format!("ALTER {zone} CONFIGURE ZONE USING num_replicas = 3"));
+    // A stack with five replicas or more has as many nodes that store.
+    let fewer = own_replicas(all, 3).filter(|_| cluster.data_replication < OWN_REPLICAS);
     let keep_off = zones.iter().map(|zone| format!("ALTER {zone} {said}"));
     let text = fewer.chain(keep_off).collect::<Vec<String>>().join("; ");
     let names: Vec<&str> = cluster.queriers.iter().map(|address| host(address)).collect();
@@ -48,4 +55,31 @@ pub fn due(all: &Zones, cluster: &ClusterSpec, topology: &Topology) -> Option<Da
         statement: Some(Statement::change(text)),
         shows: Fact::StoresNothing { address: first.clone() },
     })
+}
+
+/// Sets back what [`due`] has said, where the stack has no nodes any more that only compute. Zones that keep data off only in part
+/// are somebody else's work.
+pub fn lifted(all: &Zones, cluster: &ClusterSpec, topology: &Topology) -> Option<DatabaseChange> {
+    let said = all.keep_off?.replace(OFF, ANYWHERE);
+    if !cluster.queriers.is_empty() || !topology.open_zones.is_empty() {
+        return None;
+    }
+    // Replicas come first: the first open zone ends this change for later plans, and a constraint that stays does no harm.
+    let anywhere = all.of(&topology.version).map(|zone| format!("ALTER {zone} {said}"));
+    let text = own_replicas(all, OWN_REPLICAS).chain(anywhere).collect::<Vec<String>>().join("; ");
+    Some(DatabaseChange {
+        name: "constraints".to_owned(),
+        title: format!(
+            "set the zones back: `CONFIGURE ZONE` without `-{LOCALITY}`, {OWN_REPLICAS} replicas of system ranges"
+        ),
+        because: "the stack has no pool of role `compute` any more".to_owned(),
+        member: None,
+        statement: Some(Statement::change(text)),
+        shows: Fact::StoresAnywhere,
+    })
+}
+
+fn own_replicas(all: &Zones, replicas: u32) -> impl Iterator<Item = String> {
+    let zones = all.of_five.iter();
+    zones.map(move |zone| format!("ALTER {zone} CONFIGURE ZONE USING num_replicas = {replicas}"))
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use db_engine::database_change::Fact;
 use db_engine::engine::{Topology, host};
 use serde_json::json;
 
@@ -10,6 +11,7 @@ use tsinfra::apply::step::End;
 use tsinfra::lock::Lock;
 use tsinfra::observed::DatabaseView;
 use tsinfra::plan::selection::Selection;
+use tsinfra::plan::step::{Step, StepId, Until};
 
 use super::mishaps::{dnodes_scaled_by_hand, record_deleted, within};
 use super::*;
@@ -39,6 +41,24 @@ fn nodes_that_only_compute_come_to_hold_nothing_and_leave_with_any_number_left()
     apply_all(&world, &three);
     assert_settled(&world, &three);
     assert!(held(&world, &three, "power-query-").is_empty());
+}
+
+fn lifts_constraints(step: &Step) -> bool {
+    matches!(step.until, Until::Shown { fact: Fact::StoresAnywhere, .. })
+}
+
+#[test]
+fn zones_are_set_back_after_the_last_node_that_computes_has_left_and_not_before() {
+    let (world, three, five) = (sandbox(), stack(THREE), stack(WITH_TWO));
+    assert!(!apply_all(&world, &five).steps.values().any(lifts_constraints));
+    let four = stack(&WITH_TWO.replace("nodes     = 2", "nodes     = 1"));
+    let fewer = apply_all(&world, &four);
+    assert!(!fewer.steps.is_empty() && !fewer.steps.values().any(lifts_constraints));
+
+    let last = apply_all(&world, &three);
+    let lifts = last.steps.values().find(|step| lifts_constraints(step)).expect("a step");
+    assert!(lifts.after.contains(&StepId("drain/Pod/tsdb/power-query-0".to_owned())), "{lifts:#?}");
+    assert_settled(&world, &three);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! What the nodes of a simulated cluster answer to what they are told.
 
 use super::super::commands::{AT_ONCE, GREETING};
+use super::super::compute::{ANYWHERE, OFF};
 use super::super::talk::WAITS_FOR_INIT;
 use super::super::{databases, settings};
 use super::{JOIN_MS, KaiwudbSim, printed, tables};
@@ -87,7 +88,7 @@ impl KaiwudbSim {
         Answer::Accepted
     }
 
-    /// `ALTER ... CONFIGURE ZONE USING num_replicas = n`, or what keeps data off nodes that only compute.
+    /// `ALTER ... CONFIGURE ZONE USING num_replicas = n`, or whether data keep off nodes that only compute.
     fn configure(&mut self, text: &str) -> Answer {
         let place = text.find(" CONFIGURE ZONE ").unwrap_or(text.len());
         let (zone, said) = text.split_at(place);
@@ -104,11 +105,15 @@ impl KaiwudbSim {
         if let Some((name, number)) = database.zip(number) {
             return self.replicate_database(name, number);
         }
+        let keep_off = self.dialect().zones.keep_off;
         match number {
             Some(number) if zone == "RANGE default" => self.replicas = u64::from(number),
             Some(number) => self.own_replicas = u64::from(number),
-            None if Some(said.trim_start()) == self.dialect().zones.keep_off => {
+            None if Some(said.trim_start()) == keep_off => {
                 self.closed_zones.insert(zone.to_owned());
+            }
+            None if Some(&*said.trim_start().replace(ANYWHERE, OFF)) == keep_off => {
+                self.closed_zones.remove(zone);
             }
             None => return unparsed(),
         }

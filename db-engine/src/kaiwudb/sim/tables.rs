@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{KaiwudbSim, printed};
 use crate::cluster::Branch;
-use crate::kaiwudb::compute::{LOCALITY, OFF};
+use crate::kaiwudb::compute::{ANYWHERE, LOCALITY, OFF};
 use crate::kaiwudb::talk::STATUS;
 use crate::kaiwudb::workload::PORT;
 use crate::statement::Table;
@@ -94,7 +94,7 @@ pub(super) fn zones(sim: &KaiwudbSim) -> Vec<Vec<Value>> {
     let zone = |target: &str| {
         let is_of_users = ["RANGE default", "RANGE timeseries"].contains(&target);
         let replicas = if is_of_users { sim.replicas } else { sim.own_replicas };
-        let constraints = if sim.closed_zones.contains(target) { OFF } else { "[]" };
+        let constraints = if sim.closed_zones.contains(target) { OFF } else { ANYWHERE };
         sim.zone(target, (replicas, constraints))
     };
     there.map(zone).chain(sim.database_zones()).collect()

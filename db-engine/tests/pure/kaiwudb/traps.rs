@@ -162,6 +162,37 @@ fn five_replicas_of_system_ranges_with_a_compute_node_become_three() {
     assert_eq!(leaves.unwrap().text, "node decommission 5");
 }
 
+/// The statements are those that a real one took (`09-zones-and-compute-node.jsonl`, t=678.528 to 678.774).
+#[test]
+fn system_ranges_have_three_replicas_only_beside_compute_nodes_and_too_few_others() {
+    let (engine, mut sim) = (driver(KWDB_KIND), founded(3));
+    let open = look(&mut sim, 120_000);
+    assert_eq!(engine.lift_constraints(&spec(), &open), None);
+    let computes = ClusterSpec { queriers: vec!["power-query-0.x".to_owned()], ..spec() };
+    let keep_off = |cluster| compute::due(&KWDB.zones, cluster, &open).unwrap().statement.unwrap();
+    let of_five = ClusterSpec { data_replication: 5, ..computes.clone() };
+    assert!(!keep_off(&of_five).text.contains("num_replicas"));
+
+    say(&mut sim, 0, &keep_off(&computes).text, 121_000);
+    let closed = look(&mut sim, 200_000);
+    assert_eq!(engine.lift_constraints(&computes, &closed), None);
+    let lifted = engine.lift_constraints(&spec(), &closed).unwrap();
+    let text = lifted.statement.unwrap().text;
+    let said: Vec<&str> = text.split("; ").collect();
+    assert_eq!(
+        (said.len(), said[0], said[4]),
+        (
+            12,
+            "ALTER RANGE meta CONFIGURE ZONE USING num_replicas = 5",
+            "ALTER RANGE default CONFIGURE ZONE = 'constraints: []'"
+        )
+    );
+    assert!(lifted.shows.holds(&closed).is_err());
+    say(&mut sim, 0, &text, 201_000);
+    let seen = look(&mut sim, 300_000);
+    assert_eq!((lifted.shows.holds(&seen), seen.open_zones), (Ok(()), open.open_zones));
+}
+
 /// A zone on a table of time series makes the zones of its partitions do nothing. That cannot happen by design: whatever a stack
 /// asks for, no table of a user is given a zone.
 #[test]
