@@ -66,6 +66,32 @@ fn a_rehearsal_tries_every_fault_at_every_request() {
     assert_eq!(told["crashes"].as_array().map(Vec::len), Some(10), "{told:#}");
 }
 
+/// The copy has the settings, the zones and as many ranges as its original: else its run would be another one.
+#[test]
+fn a_copy_of_kaiwudb_knows_what_its_original_was_told() {
+    const THREE: &str = include_str!("../pure/planner/cases/nodes-compute-pool/before.toml");
+    const WITH_TWO: &str = include_str!("../pure/planner/cases/nodes-compute-pool/stack.toml");
+    let folder = folder();
+    let with = |pools: &str, arguments: &[&str]| {
+        let settings =
+            "[cluster.power.kaiwudb.settings]\n\"server.time_until_store_dead\" = \"1h\"";
+        fs::write(folder.path().join("stack.toml"), format!("{pools}\n{settings}"))
+            .expect("written");
+        let output = run(folder.path(), &[arguments, &["--sandbox"]].concat());
+        assert_eq!(output.status.code(), Some(0), "{}{}", out(&output), err(&output));
+        out(&output)
+    };
+    with(WITH_TWO, &["apply", "--auto-approve"]);
+    for pools in [&WITH_TWO.replace("nodes     = 2", "nodes     = 1"), THREE] {
+        assert!(with(pools, &["rehearse", "--quick"]).contains("drain node power-query-1"));
+    }
+    let storing = WITH_TWO.replace("\"compute\"", "\"storage\"");
+    fs::remove_dir_all(folder.path().join(".tsinfra")).expect("the sandbox begins afresh");
+    with(&storing, &["apply", "--auto-approve"]);
+    with(&storing, &["load"]);
+    assert!(with(THREE, &["rehearse", "--quick"]).contains("drain node power-query-1"));
+}
+
 #[test]
 fn what_is_refused_is_not_rehearsed() {
     let folder = folder();

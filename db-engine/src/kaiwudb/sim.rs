@@ -228,10 +228,20 @@ impl KaiwudbSim {
             self.next_id = self.next_id.max(id + 1);
             self.nodes.insert(id, node);
         }
-        let most = self.nodes.values().map(|node| node.replicas).max().unwrap_or(0);
-        self.ranges = self.ranges.max(most);
         self.moved_ms = now_ms;
         self.databases = databases::go_on(&seen.databases);
+        self.settings.clone_from(&seen.settings);
+        self.replicas = self.replicas.max(seen.default_replicas.into());
+        let zones = self.dialect().zones.of(&self.version);
+        let closed = zones.filter(|zone| !seen.open_zones.contains(*zone));
+        self.closed_zones = closed.map(str::to_owned).collect();
+        if self.is_closed() {
+            self.own_replicas = self.own_replicas.min(self.replicas);
+        }
+        // With fewer ranges the nodes that stay would have no room for the replicas of one that leaves.
+        let held = || self.nodes.values().map(|node| node.replicas);
+        let least = held().sum::<u64>().div_ceil(self.replicas);
+        self.ranges = held().fold(self.ranges.max(least), u64::max);
         if let Some(sizes) = seen.group_sizes {
             self.take_sizes(sizes);
         }
