@@ -16,6 +16,7 @@ use crate::plan::Connection;
 use crate::plan::called::quoted;
 use crate::planner::facts::machines::takes;
 use crate::render::starter::{self, Disks, Starter};
+use crate::stack::nearest::usual_word;
 use crate::stack::{self, PodOptions};
 use crate::world::World as _;
 
@@ -53,7 +54,8 @@ enum DiskKind {
 }
 
 fn engine(text: &str) -> Result<EngineKind, String> {
-    let found = EngineKind::ALL.into_iter().find(|it| text.eq_ignore_ascii_case(it.word()));
+    let word = usual_word(text);
+    let found = EngineKind::ALL.into_iter().find(|it| word == it.word());
     found
         .ok_or_else(|| format!("it is one of {}", EngineKind::ALL.map(EngineKind::word).join(", ")))
 }
@@ -75,6 +77,7 @@ pub(super) fn run(
         let help = "use at most 63 lower-case letters, digits and dashes, and no `kube-` in front";
         return Err(Failure::new(format!("`{name}` is no namespace for a stack"), help));
     }
+    let name = stack_name(options)?;
     let engine = match options.engine {
         Some(engine) => engine,
         None => asked("--engine", "Which database: iotdb, tdengine or kaiwudb?", engine)?,
@@ -92,13 +95,6 @@ pub(super) fn run(
         DiskKind::Local => Disks::Local(machines(&seen)),
         DiskKind::Csi => Disks::Csi(class(&seen)),
     };
-    let stem = options.file.file_stem().map(|it| it.to_string_lossy().to_lowercase());
-    let stem = stem.filter(|stem| stack::is_dns_label(stem) && stem != "stack");
-    let name = options.name.clone().or(stem).unwrap_or_else(|| "plant".to_owned());
-    if !stack::is_dns_label(&name) {
-        let help = "use at most 63 lower-case letters, digits and dashes";
-        return Err(Failure::new(format!("`{name}` is no name for a stack"), help));
-    }
     let file = if is_printed {
         "stack.toml".to_owned()
     } else {
@@ -116,6 +112,20 @@ pub(super) fn run(
     })?;
     screen.line(&format!("Wrote {file}. To see what it makes: tsinfra plan {file} --sandbox"));
     Ok(Exit::Done)
+}
+
+/// The name that was given, or that of the file. An unfit one gets no stand-in: two files that share a name share their data.
+fn stack_name(options: &InitOptions) -> Result<String, Failure> {
+    let stem = options.file.file_stem().unwrap_or_default().to_string_lossy().to_lowercase();
+    let name = options.name.clone().unwrap_or_else(|| match stem.as_str() {
+        "stack" | "-" => "plant".to_owned(),
+        stem => stem.replace(['_', ' ', '.'], "-"),
+    });
+    if !stack::is_dns_label(&name) {
+        let help = "give one by --name, of at most 63 lower-case letters, digits and dashes";
+        return Err(Failure::new(format!("`{name}` is no name for a stack"), help));
+    }
+    Ok(name)
 }
 
 /// An answer at the terminal; where nobody can give one, the option that does.

@@ -7,11 +7,16 @@ use strsim::osa_distance;
 /// Words that the same thing has elsewhere.
 const OTHER_WORDS: [(&str, &str); 1] = [("kwdb", "kaiwudb")];
 
-/// The closest of `words` to `typed`, if one is close enough to be meant.
-pub fn nearest<'w>(typed: &str, words: impl IntoIterator<Item = &'w str>) -> Option<&'w str> {
+/// What was typed, in small letters and by the word that stacks have for it.
+pub fn usual_word(typed: &str) -> String {
     let typed = typed.to_lowercase();
     let other = OTHER_WORDS.iter().find(|(word, _)| *word == typed);
-    let typed = other.map_or(typed, |(_, word)| (*word).to_owned());
+    other.map_or(typed, |(_, word)| (*word).to_owned())
+}
+
+/// The closest of `words` to `typed`, if one is close enough to be meant.
+pub fn nearest<'w>(typed: &str, words: impl IntoIterator<Item = &'w str>) -> Option<&'w str> {
+    let typed = usual_word(typed);
     let letters = letters_of(&typed)?;
     // A third of the letters may differ: more, and short words resemble everything.
     let limit = (letters / 3).max(1);

@@ -40,3 +40,16 @@ fn the_namespace_that_is_named_stands_in_the_stack() {
     }
     assert!(out(&run(folder.path(), &["show"])).contains("in namespace `foo`"));
 }
+
+#[test]
+fn a_stack_is_named_after_its_file_or_not_written() {
+    let folder = folder();
+    let init =
+        |file| run(folder.path(), &["init", file, "--engine=KWDB", "--disks=csi", "--sandbox"]);
+    for (file, name) in [("Plant_A.toml", "plant-a"), ("plant b.v2.toml", "plant-b-v2")] {
+        assert_eq!(init(file).status.code(), Some(0), "{file}");
+        assert!(out(&run(folder.path(), &["validate", file])).contains(&format!("`{name}`")));
+    }
+    assert!(err(&init("一厂.toml")).contains("--name"));
+    assert!(!folder.path().join("一厂.toml").exists());
+}
