@@ -149,8 +149,15 @@ fn of_bytes(path: &Path, bytes: &[u8], target: &TargetOptions) -> Result<Source,
     let modules = Modules::of(&folder_of(path));
     let fetch = |remote: &Remote| modules.fetch(remote);
     let surroundings = Surroundings { folder: folder_of(path), read: &read, fetch: &fetch, inputs };
-    let mut stack = stack::read_bytes_with(&name, bytes, &surroundings)
-        .map_err(|mistakes| Failure::Stack(Box::new(mistakes)))?;
+    let mut stack = stack::read_bytes_with(&name, bytes, &surroundings).map_err(|mistakes| {
+        match path.ends_with("module.toml") {
+            true => Failure::new(
+                format!("{name} is a module, which is checked with the inputs it is given"),
+                "name a stack that uses it",
+            ),
+            false => Failure::Stack(Box::new(mistakes)),
+        }
+    })?;
     retarget(&mut stack, target)?;
     let called = Called { file: name, place: place(target), more: Vec::new() };
     Ok(Source { stack, digest: digest(bytes, &surroundings), called })

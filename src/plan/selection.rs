@@ -511,6 +511,15 @@ fn near(typed: &str, parts: &Parts) -> Vec<String> {
         all.insert(Address::Object(key.clone()));
     }
     let names: Vec<String> = all.iter().map(Address::to_string).collect();
+    // The modules that a `for_each` has made of one.
+    let of_each = names.iter().filter_map(|name| {
+        let (key, _) = name.strip_prefix(typed)?.strip_prefix('-')?.split_once('.')?;
+        typed.starts_with("module.").then(|| format!("{typed}-{key}"))
+    });
+    let of_each: BTreeSet<String> = of_each.collect();
+    if !of_each.is_empty() {
+        return of_each.into_iter().take(NEAR_MAX).collect();
+    }
     match nearest(typed, names.iter().map(String::as_str)) {
         Some(near) => vec![near.to_owned()],
         None => names.into_iter().take(NEAR_MAX).collect(),

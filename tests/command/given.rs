@@ -87,3 +87,32 @@ fn a_variable_counts_only_for_stacks_that_declare_its_input() {
         assert_eq!(out(&shown).contains(":ours"), declares);
     }
 }
+
+#[test]
+fn inputs_are_taken_as_a_shell_leaves_them() {
+    let folder = folder();
+    let module = format!("{}/modules/iotdb-ha", env!("CARGO_MANIFEST_DIR"));
+    let text = format!(
+        "[stack]\nname = \"a\"\n[inputs.sites]\ntype = \"list\"\n[inputs.data-nodes]\ntype = \"integer\"\n\
+         [storage.disk]\nkind = \"csi\"\nprovisioner = \"csi.plant.local\"\nreclaim = \"delete\"\n\
+         [module.site]\nsource = '{module}'\nfor_each = \"${{inputs.sites}}\"\n\
+         inputs = {{ tier = \"${{storage.disk}}\", nodes = \"${{inputs.data-nodes}}\" }}\n"
+    );
+    std::fs::write(folder.path().join("stack.toml"), text).expect("written");
+    let with = |sites: &str, arguments: &[&str]| {
+        let mut command = program(folder.path(), arguments);
+        command.args(["--sandbox", "--set", &format!("sites={sites}")]);
+        command.env("TSINFRA_INPUT_DATA_NODES", "7").output().expect("the program starts")
+    };
+    for sites in ["[north,south]", "north, south", "north\u{ff0c}south", "['north', 'south']"] {
+        let shown = with(sites, &["show"]);
+        assert_eq!(out(&shown).matches("7 DataNodes").count(), 2, "{sites}: {}", err(&shown));
+    }
+    for sites in ["[north,,south]", "[north", ""] {
+        assert_eq!(with(sites, &["show"]).status.code(), Some(1), "{sites}");
+    }
+    let all = err(&with("north,south", &["plan", "--target", "module.site"]));
+    assert!(all.contains("module.site-north,") && all.contains("module.site-south"), "{all}");
+    let alone = run(folder.path(), &["validate", &format!("{module}/module.toml")]);
+    assert!(err(&alone).contains("a stack that uses it"), "{}", err(&alone));
+}
