@@ -4,11 +4,12 @@ use super::lookup::plain;
 use super::{Entry, meant};
 
 /// Keys by the end of their path, with the names that others have for them, in small letters and without signs between words.
-const NAMES: [(&str, &[&str]); 21] = [
+const NAMES: [(&str, &[&str]); 22] = [
     ("cluster.pool.nodes", &["replicas", "replicacount", "members"]),
     ("cluster.image.repository", &["registry"]),
     ("cluster.image.pull_secrets", &["imagepullsecrets"]),
     ("pool.storage.size", &["disksize", "volumesize"]),
+    ("storage.tier.class", &["storageclassname", "storageclass"]),
     ("storage.tier.kind", &["hostpath", "localpath"]),
     (
         "storage.tier.reclaim",
@@ -32,7 +33,11 @@ const NAMES: [(&str, &[&str]); 21] = [
 ];
 
 /// What no key is for, with what holds instead.
-const TOPICS: [(&[&str], &str); 9] = [
+const TOPICS: [(&[&str], &str); 10] = [
+    (
+        &["timezone", "tz"],
+        "The time zone is one of the `settings`: `timezone` for TDengine, `cluster.connection.timezone` for KaiwuDB. With IoTDB each client names its own.",
+    ),
     (
         &[
             "affinity",

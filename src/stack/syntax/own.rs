@@ -112,7 +112,10 @@ fn read_databases(
     for (name, value) in databases.named(found) {
         if let Err(reason) = database_name(&name, engine, keys) {
             let message = format!("{} is no name of a database: {reason}", value.name());
-            let help = "use `a` to `z`, `0` to `9` and `_`, starting with a letter";
+            let help = match keys.taken_names.contains(&name.as_str()) {
+                true => "choose another name",
+                false => "use `a` to `z`, `0` to `9` and `_`, starting with a letter",
+            };
             value.wrong(message, "cannot be used", help, found);
         } else if let Some(database) = read_database(&value, cluster, keys, found) {
             cluster.databases.insert(name, database);
