@@ -276,7 +276,8 @@ pub struct ClusterSpec {
     pub databases: BTreeMap<String, DatabaseSpec>,
     /// The addresses of the storing members whose pool says `scale_out = "split"`.
     pub split_for: Vec<String>,
-    /// The stable address of the member that founds the cluster, which newcomers ask to let them in.
+    /// The stable address of the member that founds the cluster, which newcomers ask to let them in. It is member 0 of the
+    /// founding pool; `seeds` in `kaiwudb/workload.rs` makes a list of it with other ordinals.
     pub seed_host: String,
     /// Whether its members run without certificates, where its engine asks for a choice.
     pub is_insecure: bool,

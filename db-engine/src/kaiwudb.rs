@@ -353,10 +353,6 @@ impl Movement for Kaiwudb {
         Ok(())
     }
 
-    fn can_move_groups(&self) -> bool {
-        false
-    }
-
     fn replica_separation(&self) -> Apart {
         Apart::Members
     }

@@ -26,7 +26,8 @@ pub struct Topology {
     /// starts on what it stored before it was decommissioned).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub returned: BTreeMap<String, i64>,
-    /// Members that keep the metadata and vote on it, by address (IoTDB: ConfigNodes; TDengine: mnodes).
+    /// Members that keep the metadata and vote on it, by address (IoTDB: ConfigNodes; TDengine: mnodes). Empty where all
+    /// members vote and none has to restart last as their leader (KaiwuDB).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub voters: BTreeMap<String, Voter>,
     /// Members that compute for others, by address (IoTDB: ReadOnly DataNodes; TDengine: qnodes;

@@ -16,6 +16,7 @@ pub trait Founding {
 
     /// The variable that tells the members of the founding pool whom to ask to let them in, if that is read at a member's
     /// first start alone and may be another one then: the way by which the first one comes back after it was emptied.
+    /// It may hold a list that begins with `seed_host`; while the first member is replaced, it holds one other member's address.
     fn seed_variable(&self) -> Option<&'static str> {
         None
     }

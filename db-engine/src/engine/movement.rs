@@ -26,7 +26,8 @@ pub struct GroupMove<'a> {
 
 /// What can be moved or split, how, and what the engine does by itself.
 pub trait Movement {
-    /// Whether the engine moves data onto new members until all have their share.
+    /// Whether the engine moves data onto new members until all have their share. Any `scale_out` but `none` then has the apply
+    /// wait for that, by `TopologyMember::regions`.
     fn evens_out_by_itself(&self) -> bool {
         false
     }
@@ -53,7 +54,8 @@ pub trait Movement {
 
     /// Whether statements say which members a region group goes to.
     fn can_move_groups(&self) -> bool {
-        self.check_scale_out(ScaleOut::Migrate, &BTreeMap::new(), None).is_ok()
+        !self.evens_out_by_itself()
+            && self.check_scale_out(ScaleOut::Migrate, &BTreeMap::new(), None).is_ok()
     }
 
     /// How a region group is cut in two halves, each a group of its own with another id; with the reason. `None`, where
@@ -119,6 +121,6 @@ pub trait Movement {
     fn replica_separation(&self) -> Apart;
 
     /// How long the move of a replica takes with hardly anything in it, at least and at most. Only plans that move region groups
-    /// reckon with it: an engine without such moves answers two zeros.
+    /// reckon with it: an engine that tells of no regions may answer two zeros.
     fn empty_move_duration(&self) -> (Duration, Duration);
 }

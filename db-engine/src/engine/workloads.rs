@@ -42,7 +42,7 @@ pub trait Workloads {
 }
 
 /// An engine's own words for the pieces its data are cut into, each in the singular. Where it tells nothing of such pieces, take
-/// the word its users have for a piece of data: `held` heads a column of `status`, the others are not shown then.
+/// the word its users have for a piece of data: `status` shows `held`, a drain `replica`, and `load` shows `group`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Words {
     /// What a member holds: `region`, `vnode`.

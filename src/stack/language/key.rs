@@ -88,7 +88,7 @@ impl Key {
         self
     }
 
-    /// The same, which only this engine has.
+    /// The same, which the manual and the schema give to this engine alone. `stack/check` refuses it for others.
     pub(in crate::stack) const fn only_for(mut self, engine: EngineKind) -> Self {
         self.engine = Some(engine);
         self
