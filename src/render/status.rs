@@ -29,7 +29,7 @@ const CELL_MAX: usize = 63;
 
 /// One member, from both sides.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct MemberRow {
     /// The pod's name.
     pub name: String,
     /// e.g. `DataNode`.
@@ -47,8 +47,8 @@ pub struct Member {
 }
 
 /// The members of a cluster, in the order of its pools; last those of pools that are not declared any more.
-pub fn members(stack: &Stack, cluster: &DesiredCluster, seen: &Observed) -> Vec<Member> {
-    let mut members: Vec<Member> =
+pub fn members(stack: &Stack, cluster: &DesiredCluster, seen: &Observed) -> Vec<MemberRow> {
+    let mut members: Vec<MemberRow> =
         cluster.pools.iter().flat_map(|pool| of_pool(cluster, pool, seen)).collect();
     let name = &cluster.database.cluster;
     let pods = seen
@@ -77,18 +77,23 @@ pub fn members(stack: &Stack, cluster: &DesiredCluster, seen: &Observed) -> Vec<
 }
 
 /// Members the stack asks for, and any that are there beyond.
-fn of_pool(cluster: &DesiredCluster, pool: &DesiredPool, seen: &Observed) -> Vec<Member> {
+fn of_pool(cluster: &DesiredCluster, pool: &DesiredPool, seen: &Observed) -> Vec<MemberRow> {
     let there = seen.pods_of(&pool.set).filter_map(|(key, _)| key.ordinal());
     // Not all up to the last: a pod of any name may be there.
     let ordinals: BTreeSet<u32> = there.chain(0..pool.replicas()).collect();
     ordinals.into_iter().map(|n| member(cluster, pool, n, seen)).collect()
 }
 
-fn member(cluster: &DesiredCluster, pool: &DesiredPool, ordinal: u32, seen: &Observed) -> Member {
+fn member(
+    cluster: &DesiredCluster,
+    pool: &DesiredPool,
+    ordinal: u32,
+    seen: &Observed,
+) -> MemberRow {
     of_pod(cluster, ObjectKey::pod_of(&pool.set, ordinal), pool.title.to_owned(), seen)
 }
 
-fn of_pod(cluster: &DesiredCluster, key: ObjectKey, title: String, seen: &Observed) -> Member {
+fn of_pod(cluster: &DesiredCluster, key: ObjectKey, title: String, seen: &Observed) -> MemberRow {
     let name = key.name.clone();
     let live = seen.objects.get(&key);
     let pod = match live {
@@ -105,7 +110,7 @@ fn of_pod(cluster: &DesiredCluster, key: ObjectKey, title: String, seen: &Observ
     let member = key.set_of_pod().zip(key.ordinal());
     let member = member.map(|(set, it)| seen.member(&cluster.database.cluster, &set, it));
     let claim = claims(member.as_ref());
-    Member { claim, name, title, pod, node, database, regions }
+    MemberRow { claim, name, title, pod, node, database, regions }
 }
 
 /// How it stands with a member's claims: with that of its data, and with others as far as they differ from it.
@@ -230,7 +235,7 @@ pub fn text(stack: &Stack, desired: &Desired, seen: &Observed) -> String {
         table.set_header(["MEMBER", "RUNS", "POD", "NODE", "CLAIM", "DATABASE", &held]);
         let mut reasons = String::new();
         for member in members(stack, cluster, seen) {
-            let Member { name, title, pod, node, claim, database, regions } = member;
+            let MemberRow { name, title, pod, node, claim, database, regions } = member;
             let pod = if pod.chars().count() > POD_WIDTH {
                 reasons.push_str(&fold(&format!("{name}: {pod}"), "  ", "    "));
                 reasons.push('\n');
