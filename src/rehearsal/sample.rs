@@ -12,6 +12,8 @@ use crate::stack::Stack;
 const WORK_MAX: usize = 4_000;
 /// Crashes that are tried of a large plan.
 const CRASHES: usize = 16;
+/// Actions of a run above which one crash of each kind has to do: each takes as long as the whole run.
+const ACTIONS_MAX: usize = 1_000;
 /// At how many requests of a large plan each kind of fault is tried.
 const PLACES_A_FAULT: usize = 4;
 
@@ -30,8 +32,10 @@ pub(super) fn crashes(actions: &[(usize, String)]) -> BTreeSet<usize> {
     }
     let middles = by_kind.values().map(|requests| requests[requests.len() / 2]);
     let mut chosen: BTreeSet<usize> = middles.take(CRASHES).collect();
-    let more = spread(CRASHES - chosen.len(), actions.len());
-    chosen.extend(more.filter_map(|place| Some(actions.get(place)?.0)));
+    if actions.len() <= ACTIONS_MAX {
+        let more = spread(CRASHES - chosen.len(), actions.len());
+        chosen.extend(more.filter_map(|place| Some(actions.get(place)?.0)));
+    }
     chosen
 }
 
@@ -50,4 +54,19 @@ fn spread(count: usize, end: usize) -> impl Iterator<Item = usize> {
 pub(super) fn kind(action: &str) -> &str {
     let end = action.find(|it: char| it == '/' || it.is_ascii_digit()).unwrap_or(action.len());
     action[..end].trim_end()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_runs_crash_once_after_each_kind_of_action() {
+        let tried = |count: usize| {
+            let action = |at: usize| (at, format!("create {}/{at}", ["Service", "Job"][at % 2]));
+            crashes(&(0..count).map(action).collect::<Vec<_>>())
+        };
+        assert_eq!(tried(ACTIONS_MAX).len(), CRASHES);
+        assert_eq!(tried(2_000), [1_000, 1_001].into());
+    }
 }
