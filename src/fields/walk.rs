@@ -53,10 +53,9 @@ impl<V: FnMut(&Field<'_>)> Walk<'_, V> {
                 }
             }
             (Value::Array(list), Shape::Keyed(keys)) => {
+                let others = ByFirstKey::of(keys, beside);
                 for child in in_order(keys, list) {
-                    let beside = beside.and_then(Value::as_array);
-                    let is_it = |other: &&Value| is_same_element(keys, other, child);
-                    let beside = beside.and_then(|list| list.iter().find(is_it));
+                    let beside = others.same_as(child);
                     let end = self.name.len();
                     push_keyed(&mut self.name, keys, child);
                     self.go(
@@ -85,6 +84,33 @@ impl<V: FnMut(&Field<'_>)> Walk<'_, V> {
         self.containers -= usize::from(is_containers);
         self.name.truncate(end);
     }
+}
+
+/// The elements of a list, sorted by the text of their first key: a pod's variables are too many to pass all for each.
+struct ByFirstKey<'a> {
+    keys: &'a [&'a str],
+    elements: Vec<(Option<&'a str>, &'a Value)>,
+}
+
+impl<'a> ByFirstKey<'a> {
+    fn of(keys: &'a [&'a str], list: Option<&'a Value>) -> Self {
+        let list = list.and_then(Value::as_array).into_iter().flatten();
+        let mut elements: Vec<_> = list.map(|one| (first_key(keys, one), one)).collect();
+        elements.sort_by_key(|(key, _)| *key);
+        Self { keys, elements }
+    }
+
+    /// The first one with the keys of an element.
+    fn same_as(&self, element: &Value) -> Option<&'a Value> {
+        let key = first_key(self.keys, element);
+        let alike = &self.elements[self.elements.partition_point(|(it, _)| *it < key)..];
+        let mut alike = alike.iter().take_while(|(it, _)| *it == key).map(|(_, one)| *one);
+        alike.find(|other| is_same_element(self.keys, other, element))
+    }
+}
+
+fn first_key<'a>(keys: &[&str], element: &'a Value) -> Option<&'a str> {
+    element.get(*keys.first()?)?.as_str()
 }
 
 /// The elements of a list in the order of their keys.
