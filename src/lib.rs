@@ -1,27 +1,8 @@
 //! tsinfra: declarative infrastructure as code for time-series databases on Kubernetes.
 //!
-//! The rooms, ground first; a room imports only rooms above it in this list (a test says so).
+//! This crate has the two rooms that face the outside, ground first. All other rooms are in `tsinfra-core`.
 
-pub mod object;
-pub mod wording;
-pub mod fields;
-pub mod sealed;
-pub mod stack;
-pub mod inventory;
-pub mod observed;
-pub mod certificates;
-pub mod lock;
-pub mod plan;
-pub mod world;
-pub mod desired;
-pub mod planner;
-pub mod survey;
-pub mod apply;
-pub mod resume;
-pub mod rights;
-pub mod advice;
-pub mod render;
-pub mod sandbox;
-pub mod rehearsal;
+pub use tsinfra_core::*;
+
 pub mod live;
 pub mod cli;

@@ -32,7 +32,7 @@ fn packages_find_each_other() {
     let packaged = cargo.output().expect("cargo starts");
     assert!(packaged.status.success(), "{}", err(&packaged));
     let version = env!("CARGO_PKG_VERSION");
-    for name in ["tsinfra", "db-engine"] {
+    for name in ["tsinfra", "tsinfra-core", "db-engine"] {
         let package = folder.path().join(format!("package/{name}-{version}.crate"));
         assert!(package.is_file(), "{} is missing", package.display());
     }

@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 /// Lines a file may have before it is two rooms.
 const LINES_MAX: usize = 600;
 
+/// The sources of the three crates.
+const SOURCES: [&str; 3] = ["src", "core/src", "db-engine/src"];
+
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
@@ -190,7 +193,7 @@ fn one_package_has_a_program() {
 #[test]
 fn sources_take_in_only_files_beside_them() {
     let words = ["include_str!(\"..", "include_bytes!(\"..", "include!(\"..", "#[path = \".."];
-    for file in ["src", "db-engine/src"].iter().flat_map(|src| rust_files(&root().join(src))) {
+    for file in SOURCES.iter().flat_map(|src| rust_files(&root().join(src))) {
         let text = text(&file);
         let found = words.iter().find(|word| text.contains(**word));
         assert_eq!(found, None, "{}", file.display());
@@ -199,7 +202,7 @@ fn sources_take_in_only_files_beside_them() {
 
 #[test]
 fn rooms_import_only_rooms_above_them_in_lib_rs() {
-    for src in ["src", "db-engine/src"] {
+    for src in SOURCES {
         assert_eq!(upward_imports(&root().join(src)), Vec::<String>::new());
     }
 }
@@ -207,7 +210,7 @@ fn rooms_import_only_rooms_above_them_in_lib_rs() {
 #[test]
 fn every_file_says_its_purpose_and_is_one_room() {
     let mut wrong = Vec::new();
-    for folder in ["src", "db-engine/src", "tests", "db-engine/tests"] {
+    for folder in SOURCES.into_iter().chain(["tests", "db-engine/tests"]) {
         for file in rust_files(&root().join(folder)) {
             let text = text(&file);
             if !text.starts_with("//! ") || text.starts_with("//! TODO") {
@@ -224,7 +227,7 @@ fn every_file_says_its_purpose_and_is_one_room() {
 #[test]
 fn no_room_is_named_after_nothing() {
     let empty = ["util", "utils", "common", "helper", "helpers", "misc", "context", "manager"];
-    for folder in ["src", "db-engine/src", "tests"] {
+    for folder in SOURCES.into_iter().chain(["tests"]) {
         for file in rust_files(&root().join(folder)) {
             for part in file.strip_prefix(root()).expect("below the root").iter() {
                 let part = part.to_string_lossy();
@@ -258,19 +261,19 @@ fn without_pure_kube(file: &Path) -> String {
 #[test]
 fn deciding_rooms_know_no_outside() {
     let pure = [
-        "src/object.rs",
-        "src/wording.rs",
-        "src/fields",
-        "src/sealed.rs",
-        "src/stack",
-        "src/inventory.rs",
-        "src/observed.rs",
-        "src/plan",
-        "src/desired",
-        "src/planner",
-        "src/render",
-        "src/apply/wait.rs",
-        "src/apply/pods.rs",
+        "core/src/object.rs",
+        "core/src/wording.rs",
+        "core/src/fields",
+        "core/src/sealed.rs",
+        "core/src/stack",
+        "core/src/inventory.rs",
+        "core/src/observed.rs",
+        "core/src/plan",
+        "core/src/desired",
+        "core/src/planner",
+        "core/src/render",
+        "core/src/apply/wait.rs",
+        "core/src/apply/pods.rs",
         "db-engine/src",
     ];
     for place in pure {
@@ -291,8 +294,10 @@ fn deciding_rooms_know_no_outside() {
 
 #[test]
 fn only_live_names_the_kube_client_and_only_cli_prints() {
-    for file in rust_files(&root().join("src")) {
-        let (room, text) = (room_of(&root().join("src"), &file), without_pure_kube(&file));
+    let of_crate =
+        |src: PathBuf| rust_files(&src).into_iter().map(move |it| (room_of(&src, &it), it));
+    for (room, file) in SOURCES.into_iter().flat_map(|src| of_crate(root().join(src))) {
+        let text = without_pure_kube(&file);
         let shown = file.display();
         assert!(room == "live" || !text.contains("kube::"), "{shown} names the kube client");
         assert!(room == "cli" || !text.contains("std::io::stdout"), "{shown} prints");
@@ -305,10 +310,10 @@ fn only_live_names_the_kube_client_and_only_cli_prints() {
 
 #[test]
 fn the_applier_decides_nothing_and_render_never_plans() {
-    let rooms = rooms(&root().join("src/lib.rs"));
+    let rooms = rooms(&root().join("core/src/lib.rs"));
     for (room, barred) in [("apply", "planner"), ("apply", "desired"), ("render", "planner")] {
-        let mut files = rust_files(&root().join("src").join(room));
-        files.push(root().join("src").join(format!("{room}.rs")));
+        let mut files = rust_files(&root().join("core/src").join(room));
+        files.push(root().join("core/src").join(format!("{room}.rs")));
         for file in files {
             let imports = imports(&text(&file), &rooms);
             assert!(!imports.contains(barred), "{} imports {barred}", file.display());
@@ -318,7 +323,7 @@ fn the_applier_decides_nothing_and_render_never_plans() {
 
 #[test]
 fn output_comes_from_sorted_collections() {
-    for folder in ["src", "db-engine/src"] {
+    for folder in SOURCES {
         for file in rust_files(&root().join(folder)) {
             let hashed = ["HashMap", "HashSet"].iter().any(|word| text(&file).contains(word));
             assert!(!hashed, "{} iterates in no order", file.display());

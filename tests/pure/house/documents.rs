@@ -11,8 +11,8 @@ fn named(page: &str) -> BTreeSet<String> {
 
 /// Every Rust file, as the path of its module.
 fn modules() -> Vec<(String, String)> {
-    let folders = ["src", "tests", "db-engine/src", "db-engine/tests"].map(|it| root().join(it));
-    let files = folders.iter().flat_map(|folder| rust_files(folder));
+    let folders = SOURCES.into_iter().chain(["tests", "db-engine/tests"]);
+    let files = folders.flat_map(|folder| rust_files(&root().join(folder)));
     let module = |path: &PathBuf| path.with_extension("").display().to_string().replace('/', "::");
     files.map(|path| (module(&path), text(&path))).collect()
 }

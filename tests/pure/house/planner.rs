@@ -7,8 +7,8 @@ use super::{rooms, root, rust_files, text};
 
 /// The rooms of the planner, ground first, as `planner.rs` and the files of its floors list them: `input`, `facts/claims`.
 fn all_rooms() -> Vec<String> {
-    let planner = root().join("src/planner");
-    let floors = rooms(&root().join("src/planner.rs"));
+    let planner = root().join("core/src/planner");
+    let floors = rooms(&root().join("core/src/planner.rs"));
     let of_floor = |floor: String| match planner.join(&floor).is_dir() {
         true => {
             let rooms = rooms(&planner.join(format!("{floor}.rs"))).into_iter();
@@ -21,7 +21,7 @@ fn all_rooms() -> Vec<String> {
 
 /// Every file of the planner with its room and its code.
 fn files() -> Vec<(String, String)> {
-    let planner = root().join("src/planner");
+    let planner = root().join("core/src/planner");
     let of_file = |path: &std::path::PathBuf| {
         let place = path.strip_prefix(&planner).expect("below the planner");
         let parts = place.with_extension("");
@@ -133,5 +133,5 @@ fn a_room_is_found_however_it_is_named() {
     let rooms = ["facts/claims", "facts/members", "rules/loss"].map(str::to_owned);
     let code = "use crate::planner::facts::{claims, orphans::{members}};\nrules::loss::tell()";
     assert_eq!(named(code, &rooms), BTreeSet::from(["facts/claims", "rules/loss"]));
-    assert!(fs::exists(root().join("src/planner.rs")).expect("a file system"));
+    assert!(fs::exists(root().join("core/src/planner.rs")).expect("a file system"));
 }

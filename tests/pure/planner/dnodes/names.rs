@@ -82,7 +82,7 @@ fn a_leader_that_never_came_to_lead_is_ended_in_its_pod() {
 #[test]
 fn a_leader_that_never_came_to_lead_is_known_by_what_is_answered() {
     let live = include_str!("../../../../src/live/database.rs");
-    let sandbox = include_str!("../../../../src/sandbox/databases.rs");
+    let sandbox = include_str!("../../../../core/src/sandbox/databases.rs");
     assert!(
         live.contains("\"no answer within {} s\"") && sandbox.contains("does not answer at port")
     );
