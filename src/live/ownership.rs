@@ -1,4 +1,4 @@
-//! Ownership of what we created. A creation is recorded as (tsinfra, Update), a later server-side
+//! Ownership of what we created by POST. That is recorded as (tsinfra, Update), a later server-side
 //! apply as (tsinfra, Apply): two owners to the server. Then fields dropped from a manifest would
 //! stay, and a changed one would conflict with ourselves. So the first entry becomes the second.
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::certificates::without_keys;
 use crate::live::errors::Trouble;
 use crate::live::request::{Link, asked};
-use crate::live::write::{Run, apply, conflicts, create, is_another_object};
+use crate::live::write::{Run, apply, conflicts, create, is_another_object, is_unknown_field};
 use crate::object::Kind;
 use crate::world::{Draft, Preview, Right, Tried, Unseen};
 
@@ -14,7 +14,7 @@ use crate::world::{Draft, Preview, Right, Tried, Unseen};
 /// (`apiserver/pkg/admission/plugin/webhook/errors/statuserror.go` of Kubernetes 1.36.3).
 const NO_DRY_RUN: &str = "does not support dry run";
 
-/// Asks for a dry run. New objects are sent as creations, since that is how they will be made.
+/// Asks for a dry run. New objects are sent as POSTs, which take no right but to create.
 pub(crate) async fn preview(link: &Link, draft: &Draft) -> Result<Tried, Unseen> {
     let (mut result, mut warnings) = run(link, draft, draft.force).await;
     if let Some(preview) = without_right(link, draft, &result) {
@@ -106,11 +106,9 @@ fn finish(draft: &Draft, result: Result<Value, Trouble>) -> Result<Preview, Unse
     }
 }
 
-/// Whether the server judged the draft itself. A field its schema does not have is answered with
-/// code 500 by server-side apply.
+/// Whether the server judged the draft itself.
 fn is_refusal(failure: &Status) -> bool {
-    matches!(failure.code, 400 | 403 | 405 | 409 | 413 | 415 | 422)
-        || failure.message.contains("failed to create typed patch object")
+    matches!(failure.code, 400 | 403 | 405 | 409 | 413 | 415 | 422) || is_unknown_field(failure)
 }
 
 #[cfg(test)]

@@ -37,6 +37,21 @@ pub(crate) fn create(object: &ObjectKey, manifest: &Value, run: Run) -> Call {
     Call::with(Method::POST, format!("{path}?{query}"), BodyKind::Plain, body)
 }
 
+/// The version that etcd would reach last, so that no object has it.
+const NO_OBJECTS_VERSION: &str = "9223372036854775807";
+
+/// Makes an object by server-side apply, which makes tsinfra the owner of its fields at once. The server compares versions only
+/// with an object that is there, and so refuses to overwrite one (`Store.Update` in
+/// `apiserver/pkg/registry/generic/registry/store.go` of Kubernetes 1.36.3).
+pub(crate) fn create_by_apply(object: &ObjectKey, manifest: &Value) -> Call {
+    apply(object, manifest, None, false, Run::Real).on_version(&NO_OBJECTS_VERSION.into())
+}
+
+/// Whether a server-side apply names a field that the kind does not have. That is answered with code 500.
+pub(crate) fn is_unknown_field(failure: &Status) -> bool {
+    failure.message.contains("failed to create typed patch object")
+}
+
 /// Changes an object in place. With a uid it is refused if that object is no more; without one it
 /// makes the object if need be.
 pub(crate) fn apply(

@@ -42,6 +42,11 @@ impl Asked {
         self.method != "GET" && !self.dry && !self.object.contains("/selfsubjectaccessreviews")
     }
 
+    /// Whether it makes an object: a POST, or an apply on a version that no object has.
+    fn is_creation(&self) -> bool {
+        self.method == "POST" || self.body["metadata"]["resourceVersion"] == *i64::MAX.to_string()
+    }
+
     /// Whether it is about a stack's lock.
     pub(crate) fn is_of_the_lock(&self) -> bool {
         self.object.contains("/leases/")
@@ -145,7 +150,7 @@ pub(crate) fn broken_rules(all: &[Asked], destroys: &BTreeSet<usize>) -> Vec<Str
         if !asked.is_write() {
             continue;
         }
-        if asked.method == "POST" {
+        if asked.is_creation() {
             let clear = asked.heard.filter(|code| *code < 500).and(asked.ended);
             let before = made.insert((run, object), clear);
             if before.is_some_and(|clear| clear.is_none_or(|clear| clear > asked.begun)) {
@@ -202,6 +207,10 @@ mod tests {
         let unheard = || Asked { heard: None, ..made(Some(201)) };
         let late =
             || Asked { ended: Some(Instant::now() + Duration::from_secs(9)), ..made(Some(201)) };
+        let applied = || {
+            let body = json!({ "metadata": { "resourceVersion": i64::MAX.to_string() } });
+            asked("PATCH", SERVICE, body, Some(201))
+        };
         let bare = || asked("DELETE", SERVICE, json!({}), Some(200));
         let freed = |policy: &str| {
             let body = json!({ "spec": { "persistentVolumeReclaimPolicy": policy } });
@@ -210,6 +219,7 @@ mod tests {
         for (all, broken) in [
             (vec![dry(), made(Some(201))], 0),
             (vec![made(Some(201)), made(Some(201))], 1),
+            (vec![made(Some(201)), applied()], 1),
             (vec![made(Some(201)), deleted(SERVICE), made(Some(201))], 0),
             (vec![made(Some(429)), made(Some(201))], 0),
             (vec![made(None), made(Some(201))], 1),

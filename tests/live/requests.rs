@@ -65,6 +65,11 @@ fn requests_grow_with_what_changes_and_not_with_the_stack() {
     for shared in ["/pods?labelSelector=&limit", "watch=true"] {
         assert!((1..CLUSTERS).contains(&created.with(&[shared])), "{shared}: {created:#?}");
     }
+    for (kind, count) in [("/services", 3), ("/statefulsets", 2), ("/poddisruptionbudgets", 2)] {
+        let writes = ["POST ", "PATCH "].map(|verb| created.with(&[verb, kind]));
+        let tried = created.with(&[kind, "dryRun"]);
+        assert_eq!(writes[0] + writes[1] - tried, count * CLUSTERS, "{kind}: {created:#?}");
+    }
 
     twin.stand_still();
     let unchanged = run(0, &["plan", "--detailed-exitcode"]);

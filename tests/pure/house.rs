@@ -96,7 +96,7 @@ fn upward_imports(src: &Path) -> Vec<String> {
 }
 
 /// Who runs the program on a control plane by other rights than those that `tsinfra rbac` prints for the stack at hand.
-const OTHER_RIGHTS: [&str; 10] = [
+const OTHER_RIGHTS: [&str; 11] = [
     // These are about somebody's rights.
     "alone.rs: a_user_without_rights_is_told_which_are_missing",
     "alone.rs: a_missing_right_is_told_before_anything_is_done",
@@ -108,8 +108,9 @@ const OTHER_RIGHTS: [&str; 10] = [
     // The door that all others go through.
     "kubernetes.rs: enter",
     "kubernetes.rs: target",
-    // It swaps a Lease and runs no program.
+    // These send single writes and run no program.
     "late.rs: a_lock_that_is_gone_is_not_made_again",
+    "late.rs: a_creation_leaves_an_object_of_its_name_alone",
     // Lives of real pods, which are about the database.
     "plant.rs: start",
     // It has just these rights, on a control plane of its own.

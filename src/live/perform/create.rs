@@ -9,8 +9,10 @@ use crate::live::errors::Trouble;
 use crate::live::listing::live_object;
 use crate::live::ownership::{Keep, settle};
 use crate::live::request::{Link, asked};
-use crate::live::write::{Run, create};
-use crate::object::{FIELD_MANAGER, LABEL_STACK, ObjectKey};
+use crate::live::write::{Run, create, create_by_apply, is_unknown_field};
+use crate::object::{
+    ANNOTATION_RESTARTED, FIELD_MANAGER, Kind, LABEL_STACK, ObjectKey, annotation,
+};
 use crate::observed::LiveObject;
 use crate::world::Refused;
 
@@ -22,7 +24,7 @@ pub(super) async fn make(link: &Link, object: &ObjectKey, manifest: &Value) -> R
     let sent = with_certificates(object, manifest, None).map_err(Refused::Denied)?;
     let mut last: Option<Trouble> = None;
     for times in 0..TRIES {
-        let trouble = match (link.ask(&create(object, &sent, Run::Real)).await, &last) {
+        let trouble = match (send(link, object, &sent).await, &last) {
             (Ok(made), _) => return own(link, object, manifest, made).await,
             (Err(Trouble::Failed(failure)), None) if failure.is_already_exists() => {
                 return Err(Refused::Stale(format!(
@@ -43,6 +45,26 @@ pub(super) async fn make(link: &Link, object: &ObjectKey, manifest: &Value) -> R
         last = Some(trouble);
     }
     Err(given_up(&doing, last, &ask))
+}
+
+/// Sends a creation. Where an apply is refused, a POST has the last word: that takes no right to patch, and tells an object that
+/// exists from other conflicts.
+async fn send(link: &Link, object: &ObjectKey, manifest: &Value) -> Result<Value, Trouble> {
+    if may_own_all(object, manifest) {
+        match link.ask(&create_by_apply(object, manifest)).await {
+            Err(Trouble::Failed(failure))
+                if matches!(failure.code, 400 | 403 | 404 | 409) || is_unknown_field(&failure) => {}
+            answer => return answer,
+        }
+    }
+    link.ask(&create(object, manifest, Run::Real)).await
+}
+
+/// Whether tsinfra is to own all that an object is made with. The next apply would take away a Secret's keys and the time of
+/// kubectl's restart, which stand in no later manifest. Who may make a namespace may not patch one.
+fn may_own_all(object: &ObjectKey, manifest: &Value) -> bool {
+    !matches!(object.kind, Kind::Namespace | Kind::Secret)
+        && annotation(&manifest["spec"]["template"], ANNOTATION_RESTARTED).is_none()
 }
 
 /// It is there, which is what was asked for. Should this fail, the next change makes up for it.
@@ -103,6 +125,17 @@ mod tests {
 
     use super::*;
     use crate::live::perform::on_script::{manifest, object};
+
+    #[test]
+    fn what_no_later_manifest_has_is_not_made_by_apply() {
+        let key = |kind| ObjectKey::within(kind, "tsdb", "x");
+        let annotations = json!({ ANNOTATION_RESTARTED: "then" });
+        let restarted =
+            json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } });
+        assert!(may_own_all(&key(Kind::StatefulSet), &manifest()));
+        assert!(!may_own_all(&key(Kind::StatefulSet), &restarted));
+        assert!(!may_own_all(&key(Kind::Secret), &manifest()));
+    }
 
     #[test]
     fn ours_is_what_bears_our_name_and_stack_and_is_as_sent() {

@@ -66,9 +66,11 @@ fn verbs(log: &[String]) -> Vec<&str> {
 async fn a_creation_without_an_answer_is_read_before_it_is_sent_again() {
     let exists = || Says(409, json!({ "reason": "AlreadyExists", "message": "exists" }));
     let gone = || no(404, "not found");
-    let once = vec!["POST", "GET"];
-    let twice = vec!["POST", "GET", "POST"];
-    let thrice = vec!["POST", "GET", "POST", "GET"];
+    let taken = || no(409, "the object has been modified");
+    let once = vec!["PATCH", "GET"];
+    let twice = vec!["PATCH", "GET", "PATCH"];
+    let thrice = vec!["PATCH", "GET", "PATCH", "POST", "GET"];
+    let posted = vec!["PATCH", "POST"];
     for (script, word, sent) in [
         (vec![HangsUp, Says(200, live("1"))], "done", &once),
         (vec![HangsUp, Says(200, live("2"))], "unknown", &once),
@@ -77,9 +79,16 @@ async fn a_creation_without_an_answer_is_read_before_it_is_sent_again() {
         (vec![HangsUp, gone(), Says(201, live("1"))], "done", &twice),
         (vec![no(500, "webhook"), gone(), Says(201, live("1"))], "done", &twice),
         // The first was only late.
-        (vec![HangsUp, gone(), exists(), Says(200, live("1"))], "done", &thrice),
-        (vec![HangsUp, gone(), exists(), Says(200, live("2"))], "unknown", &thrice),
-        (vec![exists()], "stale", &vec!["POST"]),
+        (vec![HangsUp, gone(), taken(), exists(), Says(200, live("1"))], "done", &thrice),
+        (vec![HangsUp, gone(), taken(), exists(), Says(200, live("2"))], "unknown", &thrice),
+        (vec![taken(), exists()], "stale", &posted),
+        (vec![Says(201, live("1"))], "done", &vec!["PATCH"]),
+        (vec![no(422, "invalid")], "denied", &vec!["PATCH"]),
+        // A user who may not patch, a server that creates under no version, a field that the kind does not have.
+        (vec![no(403, "no"), Says(201, live("1"))], "done", &posted),
+        (vec![gone(), Says(201, live("1"))], "done", &posted),
+        (vec![no(500, "failed to create typed patch object"), no(400, "no")], "denied", &posted),
+        (vec![no(403, "no"), HangsUp, no(403, "no")], "unknown", &vec!["PATCH", "POST", "GET"]),
     ] {
         let (end, log) = ends(create_it(), script).await;
         assert_eq!((end, verbs(&log)), (word, sent.clone()));
@@ -116,13 +125,14 @@ async fn a_creation_makes_up_for_its_entry_even_when_others_write_meanwhile() {
     let mut fresh = live("1");
     fresh["metadata"]["managedFields"][0]["operation"] = "Update".into();
     let script = vec![
+        no(404, "not found"),
         Says(201, fresh.clone()),
         no(409, "the object has been modified"),
         Says(200, fresh.clone()),
         Says(200, live("1")),
     ];
     let (end, log) = ends(create_it(), script).await;
-    assert_eq!((end, verbs(&log)), ("done", vec!["POST", "PATCH", "GET", "PATCH"]));
+    assert_eq!((end, verbs(&log)), ("done", vec!["PATCH", "POST", "PATCH", "GET", "PATCH"]));
 }
 
 #[tokio::test]
