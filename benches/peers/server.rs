@@ -28,6 +28,7 @@ impl Server {
         let bed = Bed::start(&home.path().join("bed"), &flags).expect("a control plane");
         bed.enter();
         let twin = has_databases.then(|| Twin::start(&bed.kubeconfig));
+        twin.iter().for_each(Twin::look_seldom);
         let server = Self { twin, bed, home, kubectl: kubectl.to_owned() };
         server.administer(
             "create clusterrolebinding operator --clusterrole=cluster-admin --user=operator",

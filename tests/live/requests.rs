@@ -49,6 +49,7 @@ fn requests_grow_with_what_changes_and_not_with_the_stack() {
     let bed = Bed::start(&folder.path().join("bed"), &[]).expect("a control plane");
     bed.enter();
     let twin = Twin::start(&bed.kubeconfig);
+    twin.look_seldom();
     let (user, stack) = (
         Ordinary::new("large", &bed.kubeconfig, folder.path()),
         large::clusters(CLUSTERS, &[1], 0),

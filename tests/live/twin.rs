@@ -52,6 +52,7 @@ pub(crate) struct Shared {
     begun: Instant,
     stopped: AtomicBool,
     stands_still: AtomicBool,
+    looks_seldom: AtomicBool,
     state: Mutex<State>,
     looks: Looks,
 }
@@ -105,6 +106,12 @@ impl Twin {
         self.shared.stands_still.store(true, Ordering::Relaxed);
     }
 
+    /// Looks at the API server only now and then, and not for each question: a look lists all pods, which among hundreds is
+    /// most of the server's work.
+    pub(crate) fn look_seldom(&self) {
+        self.shared.looks_seldom.store(true, Ordering::Relaxed);
+    }
+
     /// Lets in this user alone at a cluster; the vendor's default otherwise.
     pub(crate) fn let_in(&self, namespace: &str, cluster: &str, user: &str, password: &str) {
         let place = (namespace.to_owned(), cluster.to_owned());
@@ -141,8 +148,8 @@ impl Drop for Twin {
 
 impl Shared {
     fn begun_now() -> Self {
-        let (stopped, stands_still, state) = Default::default();
-        Self { begun: Instant::now(), stopped, stands_still, state, looks: Looks::default() }
+        let (stopped, stands_still, looks_seldom, state, looks) = Default::default();
+        Self { begun: Instant::now(), stopped, stands_still, looks_seldom, state, looks }
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
@@ -159,7 +166,9 @@ impl Shared {
 
     /// Whether a pod takes statements, as the API server shows it by now; `None` if no pod of ours has this address.
     pub(crate) fn serves(&self, at: IpAddr) -> Option<bool> {
-        self.looks.catch_up();
+        if !self.looks_seldom.load(Ordering::Relaxed) {
+            self.looks.catch_up();
+        }
         let state = self.state();
         let (place, address) = state.members.get(&at)?;
         Some(state.clusters.get(place)?.sim.serves(address, self.now()))

@@ -18,6 +18,8 @@ use super::Shared;
 use super::order::Newcomers;
 
 const PERIOD: Duration = Duration::from_millis(250);
+/// See `Twin::look_seldom`.
+const LONG_PERIOD: Duration = Duration::from_secs(2);
 const CLUSTER: &str = "tsinfra.dev/cluster";
 
 /// Something of each object, by namespace and name.
@@ -60,7 +62,9 @@ pub(crate) fn follow(kubeconfig: &Path, shared: &Shared) {
                 shared.update(&seen);
             }
             shared.looks.end(number);
-            let _ = tokio::time::timeout(PERIOD, shared.looks.asked()).await;
+            let period =
+                if shared.looks_seldom.load(Ordering::Relaxed) { LONG_PERIOD } else { PERIOD };
+            let _ = tokio::time::timeout(period, shared.looks.asked()).await;
         }
     });
 }
