@@ -6,7 +6,7 @@ use db_engine::engine::{MemberState, Topology, host};
 
 use crate::fields;
 use crate::object::Kind;
-use crate::observed::{DatabaseView, Observed, Scope};
+use crate::observed::{DatabaseView, LiveObject, Observed, Scope};
 use crate::plan::labels;
 use crate::plan::step::{Action, Expect, Step, StepId};
 use crate::plan::{Membership, Plan, seen};
@@ -129,6 +129,7 @@ pub fn may_pass(step: &Step, observed: &Observed) -> bool {
             | Expect::BelongsTo { .. }
             | Expect::Gone { .. }
             | Expect::AtMost { .. }
+            | Expect::Present { .. }
             | Expect::NotReady { .. } => false,
         }
     })
@@ -176,6 +177,9 @@ fn broken_one(expect: &Expect, action: &Action, observed: &Observed) -> Option<S
                 None
             }
         }
+        (Expect::Present { object }, live) => live
+            .is_none_or(LiveObject::is_leaving)
+            .then(|| format!("{object} was deleted: a member that restarts would not come back")),
         (Expect::AtMost { object, replicas }, Some(live)) => {
             let has = live.number("/spec/replicas").unwrap_or(1);
             (has > i64::from(*replicas))

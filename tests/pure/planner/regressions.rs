@@ -78,6 +78,25 @@ fn a_restart_does_not_begin_while_a_member_was_lost_meanwhile() {
     assert!(why.contains("2 of 3 members ready") || why.contains("alpha-hot-0"), "{why}");
 }
 
+/// A pod that is deleted then would stay away until the next apply.
+#[test]
+fn no_member_restarts_once_its_set_was_deleted_from_around_it() {
+    let before = two_pools(Storage::Cloud);
+    let world = sandbox();
+    apply_all(&world, &before.stack());
+    let made = plan(&world, &with(&before, |cluster| cluster.setting = 1));
+    let outcome = run_until(&world, &made, |event| {
+        if event.step.0 == "delete/Pod/tsdb/alpha-hot-2" && matches!(event.what, What::Done { .. })
+        {
+            world.disturb(|cluster| cluster.orphan(&within(Kind::StatefulSet, "alpha-hot")));
+        }
+        false
+    });
+    let ended: Vec<&End> = outcome.ended.values().collect();
+    assert!(matches!(ended[..], [End::Stale(why)] if why.contains("was deleted")), "{ended:#?}");
+    assert!(world.snapshot().get(&within(Kind::Pod, "alpha-hot-1")).is_some());
+}
+
 /// What Kubernetes knows counts where the database says nothing.
 #[test]
 fn without_a_view_of_the_database_a_pod_that_is_not_ready_still_blocks_a_restart() {

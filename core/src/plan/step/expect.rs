@@ -122,6 +122,12 @@ pub enum Expect {
         /// How many members.
         replicas: u32,
     },
+    /// The StatefulSet is there and stays: only then a pod that is deleted comes back. Steps before this one may make it, so it
+    /// is asked only when the step's turn comes.
+    Present {
+        /// Its name.
+        object: ObjectKey,
+    },
     /// The pod with this uid is not ready, if it is still there.
     #[serde(rename = "away")]
     NotReady {
@@ -142,6 +148,7 @@ impl Expect {
             | Self::BelongsTo { object, .. }
             | Self::Gone { object }
             | Self::AtMost { object, .. }
+            | Self::Present { object }
             | Self::OthersRunning { object, .. }
             | Self::Lost { object, .. }
             | Self::Silent { object, .. }
@@ -161,6 +168,7 @@ impl Expect {
             Self::Ready { .. }
                 | Self::Gone { .. }
                 | Self::AtMost { .. }
+                | Self::Present { .. }
                 | Self::OthersRunning { .. }
                 | Self::Lost { .. }
                 | Self::Silent { .. }

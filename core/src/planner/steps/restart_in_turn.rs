@@ -241,7 +241,11 @@ fn restart(
         action: Action::Delete { object: object.clone(), uid: uid.clone() },
         title: format!("restart {} {}", pool.title, key.name),
         because: why.to_owned(),
-        expects: vec![whole, Expect::Ready { object: object.clone() }],
+        expects: vec![
+            whole,
+            Expect::Ready { object: object.clone() },
+            Expect::Present { object: pool.set.clone() },
+        ],
         after,
         until: Until::Back { object, uid, cluster, address, since: member.since.clone() },
         limit_seconds: pool.ready_within_seconds + JOIN_SECONDS,

@@ -42,11 +42,12 @@ pub fn restart_all(
     for (key, pod) in pods {
         let (object, uid, digest) = ((*key).clone(), pod.uid().to_owned(), String::new());
         let unchanged = Expect::Unchanged { object, uid, digest };
+        let expects = vec![unchanged, Expect::Present { object: pool.set.clone() }];
         let title = format!("restart {} {}, together with all others", pool.title, key.name);
         let because = "it only works with members of its own version";
         let (action, until) = remake(&pool.set, (key, pod));
         let step = Step::said(action, title, because, after.clone(), pool.ready_within_seconds);
-        plan.step(delete_id(key), Step { expects: vec![unchanged], until, ..step });
+        plan.step(delete_id(key), Step { expects, until, ..step });
         restarted.insert(delete_id(key));
     }
     let because = "all members must get the new pod template";
