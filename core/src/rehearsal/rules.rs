@@ -81,6 +81,8 @@ pub struct Rules {
     late: BTreeMap<(String, bool), usize>,
     /// The version of the lock, and when it was written, on the virtual clock in milliseconds.
     lock_written: (String, u64),
+    /// The revision of the world that was held against the rules last.
+    judged: Option<u64>,
     /// The version of the record that was read last, and what that said.
     record: (String, Option<Arc<Inventory>>),
 }
@@ -484,9 +486,16 @@ impl Rules {
             .collect();
         self.wrong.extend(changed);
         self.note_the_lock(cluster);
-        self.claims_stay(cluster);
-        self.nobody_is_at_what_is_cleared(cluster);
-        if !self.lenient {
+        let judged = self.judged.replace(cluster.revision);
+        let has_changed =
+            |kinds: &[Kind]| judged.is_none_or(|then| cluster.last_change(kinds) > then);
+        if has_changed(&[Kind::PersistentVolumeClaim, Kind::PersistentVolume]) {
+            self.claims_stay(cluster);
+        }
+        if has_changed(&[Kind::Pod, Kind::PersistentVolume]) {
+            self.nobody_is_at_what_is_cleared(cluster);
+        }
+        if !self.lenient && has_changed(&[Kind::Pod, Kind::StatefulSet]) {
             self.nobody_leaves_undrained(cluster);
             self.quorums_hold(cluster);
         }

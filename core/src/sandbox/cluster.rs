@@ -165,6 +165,11 @@ impl Cluster {
         named.map(|(key, object)| (key, &*object.value))
     }
 
+    /// The revision at which an object of one of these kinds has changed last; 0 if none has since the world was read.
+    pub(crate) fn last_change(&self, kinds: &[Kind]) -> u64 {
+        self.idleness.last_change(kinds)
+    }
+
     /// Virtual time as Kubernetes writes it.
     pub fn timestamp(&self) -> String {
         self.timestamp_of(self.clock_ms)
@@ -279,7 +284,7 @@ impl Cluster {
             self.revision += 1;
         }
         self.events.retain(|event| event.at_ms >= oldest && !is_this(event));
-        self.idleness.note_warning();
+        self.idleness.note_unrest();
         self.events.push(SimEvent { namespace, at_ms: self.clock_ms, note });
     }
 }

@@ -51,25 +51,31 @@ pub(super) fn is_at_rest(cluster: &Cluster) -> bool {
         && !cluster.databases.values().any(Simulated::has_work_under_way)
         && !cluster.of_kind(Kind::Job).any(|(_, job)| jobs::is_under_way(job))
         && (cluster.idleness.is_quiet(cluster.clock_ms)
+            || cluster.idleness.do_pods_rest()
             || cluster.pods.values().all(rests)
                 && !cluster.of_kind(Kind::Pod).any(|(_, pod)| leaving(pod)))
 }
 
 /// All of them, in the order they are asked.
 const CONTROLLERS: [Controller; CONTROLLERS_COUNT] = [
-    Controller { reads: Some(&Kind::ALL), run: empty_leaving_namespaces },
+    Controller { wakes: Wakes::ByChange(&Kind::ALL), run: empty_leaving_namespaces },
     Controller {
-        reads: Some(&[Kind::StatefulSet, Kind::Job, Kind::Pod]),
+        wakes: Wakes::ByChange(&[Kind::StatefulSet, Kind::Job, Kind::Pod]),
         run: stateful_sets::collect_orphans,
     },
     Controller {
-        reads: Some(&[Kind::Namespace, Kind::StatefulSet, Kind::PersistentVolumeClaim, Kind::Pod]),
+        wakes: Wakes::ByChange(&[
+            Kind::Namespace,
+            Kind::StatefulSet,
+            Kind::PersistentVolumeClaim,
+            Kind::Pod,
+        ]),
         run: stateful_sets::run,
     },
     // A Job has its deadline.
-    Controller { reads: None, run: jobs::run },
+    Controller { wakes: Wakes::Always, run: jobs::run },
     Controller {
-        reads: Some(&[
+        wakes: Wakes::ByChangeOrTrouble(&[
             Kind::Node,
             Kind::StorageClass,
             Kind::PersistentVolume,
@@ -78,9 +84,14 @@ const CONTROLLERS: [Controller; CONTROLLERS_COUNT] = [
         ]),
         run: scheduler::run,
     },
-    Controller { reads: None, run: nodes::run },
+    Controller { wakes: Wakes::Always, run: nodes::pass_time },
     Controller {
-        reads: Some(&[
+        wakes: Wakes::ByChange(&[Kind::Node, Kind::Pod]),
+        run: nodes::forget_pods_of_machines_that_are_gone,
+    },
+    Controller { wakes: Wakes::Always, run: nodes::run },
+    Controller {
+        wakes: Wakes::ByChangeOrTrouble(&[
             Kind::StorageClass,
             Kind::PersistentVolume,
             Kind::PersistentVolumeClaim,
@@ -88,33 +99,56 @@ const CONTROLLERS: [Controller; CONTROLLERS_COUNT] = [
         ]),
         run: volumes::run,
     },
-    Controller { reads: Some(&[Kind::Service]), run: services::run },
+    Controller { wakes: Wakes::ByChange(&[Kind::Service]), run: services::run },
     Controller {
-        reads: Some(&[Kind::PersistentVolumeClaim, Kind::Pod]),
+        wakes: Wakes::ByChange(&[Kind::PersistentVolumeClaim, Kind::Pod]),
         run: databases::forget_the_gone,
     },
-    Controller { reads: Some(&[Kind::StatefulSet, Kind::Pod]), run: stateful_sets::report },
-    Controller { reads: Some(&[Kind::PodDisruptionBudget, Kind::Pod]), run: budgets::run },
+    Controller {
+        wakes: Wakes::ByChange(&[Kind::StatefulSet, Kind::Pod]),
+        run: stateful_sets::report,
+    },
+    Controller {
+        wakes: Wakes::ByChange(&[Kind::PodDisruptionBudget, Kind::Pod]),
+        run: budgets::run,
+    },
 ];
 
 /// One of them.
 struct Controller {
-    /// The kinds it looks at; `None`: it does something because of the hour, and is always asked.
-    reads: Option<&'static [Kind]>,
+    wakes: Wakes,
     /// One pass of it.
     run: fn(&mut Cluster),
+}
+
+/// When a controller that had nothing to do looks again.
+enum Wakes {
+    /// At each tick: it does something because of the hour.
+    Always,
+    /// When an object of one of these kinds has changed.
+    ByChange(&'static [Kind]),
+    /// Then, and while anything is in trouble: trouble ends by the clock.
+    ByChangeOrTrouble(&'static [Kind]),
 }
 
 /// Lets one tick pass. Whose last look changed nothing, and who looks at nothing that has changed since,
 /// is not asked again.
 pub(super) fn tick(cluster: &mut Cluster, ms: u64) {
-    if !cluster.trouble.is_over(cluster.clock_ms) {
-        cluster.idleness.wake_all();
+    let is_troubled = !cluster.trouble.is_over(cluster.clock_ms);
+    if is_troubled {
+        cluster.idleness.note_unrest();
     }
     cluster.clock_ms += ms;
     cluster.idleness.note_time(cluster.clock_ms);
-    for (number, Controller { reads, run }) in CONTROLLERS.iter().enumerate() {
-        if reads.is_some_and(|reads| cluster.idleness.is_idle(number, reads)) {
+    for (number, Controller { wakes, run }) in CONTROLLERS.iter().enumerate() {
+        let is_idle = match wakes {
+            Wakes::Always => false,
+            Wakes::ByChangeOrTrouble(_) if is_troubled => false,
+            Wakes::ByChange(kinds) | Wakes::ByChangeOrTrouble(kinds) => {
+                cluster.idleness.is_idle(number, kinds)
+            }
+        };
+        if is_idle {
             continue;
         }
         let before = cluster.revision;

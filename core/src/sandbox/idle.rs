@@ -4,13 +4,15 @@
 use crate::object::Kind;
 
 /// How many controllers there are.
-pub(super) const CONTROLLERS_COUNT: usize = 11;
+pub(super) const CONTROLLERS_COUNT: usize = 13;
 
 /// What changed when, and who was idle when, both as revisions of the world.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Idleness {
     changed: [u64; Kind::ALL.len()],
     idle: [Option<u64>; CONTROLLERS_COUNT],
+    /// When all pods were last seen ready or ended, and none leaving.
+    pods_rest: Option<u64>,
     /// Since when nothing has changed but who holds a lock, on the virtual clock.
     quiet_since_ms: Option<u64>,
 }
@@ -28,8 +30,8 @@ impl Idleness {
         }
     }
 
-    /// A warning was given, or renewed.
-    pub(super) fn note_warning(&mut self) {
+    /// A warning was given, or something is in trouble: the world is not quiet, though no object changes.
+    pub(super) fn note_unrest(&mut self) {
         self.quiet_since_ms = None;
     }
 
@@ -48,16 +50,30 @@ impl Idleness {
         self.idle[number] = Some(revision);
     }
 
+    /// No pod has a next stage.
+    pub(super) fn note_pods_rest(&mut self, revision: u64) {
+        self.pods_rest = Some(revision);
+    }
+
+    /// Whether no pod had a next stage, and none has changed since.
+    pub(super) fn do_pods_rest(&self) -> bool {
+        self.pods_rest.is_some_and(|since| self.last_change(&[Kind::Pod]) <= since)
+    }
+
     /// Everyone has to look again.
     pub(super) fn wake_all(&mut self) {
         self.idle = Default::default();
         self.quiet_since_ms = None;
     }
 
+    /// The revision at which an object of one of these kinds has changed last.
+    pub(super) fn last_change(&self, kinds: &[Kind]) -> u64 {
+        kinds.iter().map(|kind| self.changed[*kind as usize]).max().unwrap_or(0)
+    }
+
     /// Whether a controller had nothing to do, and nothing it looks at has changed since.
     pub(super) fn is_idle(&self, number: usize, reads: &[Kind]) -> bool {
-        self.idle[number]
-            .is_some_and(|since| reads.iter().all(|kind| self.changed[*kind as usize] <= since))
+        self.idle[number].is_some_and(|since| self.last_change(reads) <= since)
     }
 }
 

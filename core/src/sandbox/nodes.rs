@@ -59,16 +59,26 @@ pub(super) fn add_worker(cluster: &mut Cluster, name: &str, labels: &Labels) {
     });
 }
 
-/// One pass of every node over its pods.
-pub(super) fn run(cluster: &mut Cluster) {
+/// What comes with time alone: members leave their databases, and machines come back.
+pub(super) fn pass_time(cluster: &mut Cluster) {
     databases::part(cluster);
     back(cluster, cluster.clock_ms);
-    forget_pods_of_machines_that_are_gone(cluster);
+}
+
+/// One pass of every node over its pods.
+pub(super) fn run(cluster: &mut Cluster) {
+    if cluster.idleness.do_pods_rest() {
+        return;
+    }
     let is_busy = |key: &ObjectKey, pod: &Value| {
         let rests = |life: &PodLife| matches!(life.stage, Stage::Ready | Stage::Ended);
         !cluster.pods.get(key).is_some_and(rests) || leaving(pod)
     };
-    for key in cluster.keys_where(Kind::Pod, is_busy) {
+    let busy = cluster.keys_where(Kind::Pod, is_busy);
+    if busy.is_empty() {
+        cluster.idleness.note_pods_rest(cluster.revision);
+    }
+    for key in busy {
         let Some(held) = cluster.shared(&key) else { continue };
         let pod = &held.value;
         if cluster.trouble.is_away(text(pod, "/spec/nodeName"), cluster.clock_ms) {
@@ -117,7 +127,7 @@ fn readiness(is_ready: bool) -> Value {
 }
 
 /// As the garbage collector of pods does some 40 s after a Node is gone; here, at once.
-fn forget_pods_of_machines_that_are_gone(cluster: &mut Cluster) {
+pub(super) fn forget_pods_of_machines_that_are_gone(cluster: &mut Cluster) {
     let nodes: BTreeSet<&str> =
         cluster.of_kind(Kind::Node).map(|(key, _)| key.name.as_str()).collect();
     let is_lost = |_: &ObjectKey, pod: &Value| {

@@ -11,7 +11,7 @@ use super::cluster::Cluster;
 use super::databases;
 use super::shared_map::SharedMap;
 use super::trouble::Trouble;
-use crate::object::ObjectKey;
+use crate::object::{Kind, ObjectKey};
 use crate::observed::{DatabaseScope, DatabaseView, LiveObject};
 
 /// What was said at one moment.
@@ -23,6 +23,7 @@ pub(super) struct Views(RefCell<Option<Moment>>);
 struct Moment {
     clock_ms: u64,
     objects: SharedMap<ObjectKey, Arc<LiveObject>>,
+    revision: u64,
     databases: SharedMap<String, Simulated>,
     trouble: Trouble,
     /// By cluster.
@@ -34,6 +35,7 @@ impl Moment {
         Self {
             clock_ms: cluster.clock_ms,
             objects: cluster.objects.clone(),
+            revision: cluster.revision,
             databases: cluster.databases.clone(),
             trouble: cluster.trouble.clone(),
             said: BTreeMap::new(),
@@ -41,8 +43,11 @@ impl Moment {
     }
 
     fn is_now(&self, cluster: &Cluster) -> bool {
+        // Of all objects only pods decide who is asked, and the lock is written before each step.
+        let are_pods_as_they_were = self.objects.ptr_eq(&cluster.objects)
+            || (cluster.last_change(&[Kind::Pod])..cluster.revision).contains(&self.revision);
         self.clock_ms == cluster.clock_ms
-            && self.objects.ptr_eq(&cluster.objects)
+            && are_pods_as_they_were
             && self.databases.ptr_eq(&cluster.databases)
             && self.trouble == cluster.trouble
     }

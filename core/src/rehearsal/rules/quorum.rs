@@ -9,6 +9,15 @@ use super::{Rules, domain, is_left_alone, is_ready, label, pods_of, replicas, se
 use crate::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, ObjectKey};
 use crate::sandbox::Cluster;
 
+/// The stack's members, counted by cluster and quorum domain.
+struct Census {
+    /// Members that are to be there.
+    asked: BTreeMap<(String, String), usize>,
+    ready: BTreeMap<(String, String), usize>,
+    /// Clusters that have members which store.
+    storing: BTreeSet<String>,
+}
+
 impl Rules {
     /// Rules 3 and 4: a restart begins only while all other sets of the domain are known to be whole.
     pub(super) fn restart(&mut self, known: &Cluster, object: &ObjectKey) {
@@ -39,26 +48,7 @@ impl Rules {
     /// Once all members of a quorum domain were ready, at most one of them is ever away; and members
     /// that store do not exist before all that vote were ready.
     pub(super) fn quorums_hold(&mut self, cluster: &Cluster) {
-        let mut asked: BTreeMap<(String, String), usize> = BTreeMap::new();
-        let mut ready: BTreeMap<(String, String), usize> = BTreeMap::new();
-        for (_, set) in cluster.of_kind(Kind::StatefulSet).filter(|(_, set)| self.is_ours(set)) {
-            let place = (label(set, LABEL_CLUSTER).to_owned(), domain(set).to_owned());
-            *asked.entry(place).or_default() +=
-                usize::try_from(replicas(set)).unwrap_or(usize::MAX);
-        }
-        let mut storing: BTreeSet<String> = BTreeSet::new();
-        for (_, pod) in cluster.of_kind(Kind::Pod).filter(|(_, pod)| self.is_ours(pod)) {
-            let place = (label(pod, LABEL_CLUSTER).to_owned(), label(pod, LABEL_DOMAIN).to_owned());
-            if place.1 == "storing" {
-                storing.insert(place.0.clone());
-            }
-            if is_left_alone(pod) {
-                *asked.entry(place.clone()).or_default() += 1;
-            }
-            if is_ready(pod) {
-                *ready.entry(place).or_default() += 1;
-            }
-        }
+        let Census { asked, ready, storing } = self.census(cluster);
         // A cluster that is all gone may begin anew.
         let there: BTreeSet<&str> = asked.keys().map(|(cluster, _)| cluster.as_str()).collect();
         let lives =
@@ -76,6 +66,9 @@ impl Rules {
             }
             if ready == *asked {
                 self.full.insert(place.clone(), ready);
+                if !self.ending.contains(&place.0) {
+                    self.fewest.entry(place.clone()).or_insert((ready, ready));
+                }
             } else if full.is_some_and(|full| ready + 1 < full)
                 && !self.ending.contains(&place.0)
                 && !self.at_once.contains(&place.0)
@@ -98,6 +91,38 @@ impl Rules {
             if votes && !self.full.contains_key(&control) && !self.ending.contains(&cluster) {
                 self.say(format!("order: {cluster} stores before all that vote were ready"));
             }
+        }
+    }
+
+    fn census(&self, cluster: &Cluster) -> Census {
+        let (mut asked, mut ready) = (BTreeMap::new(), BTreeMap::new());
+        for (_, set) in cluster.of_kind(Kind::StatefulSet).filter(|(_, set)| self.is_ours(set)) {
+            *asked.entry((label(set, LABEL_CLUSTER), domain(set))).or_default() +=
+                usize::try_from(replicas(set)).unwrap_or(usize::MAX);
+        }
+        let mut storing = BTreeSet::new();
+        for (_, pod) in cluster.of_kind(Kind::Pod).filter(|(_, pod)| self.is_ours(pod)) {
+            let place = (label(pod, LABEL_CLUSTER), label(pod, LABEL_DOMAIN));
+            if place.1 == "storing" {
+                storing.insert(place.0);
+            }
+            if is_left_alone(pod) {
+                *asked.entry(place).or_default() += 1;
+            }
+            if is_ready(pod) {
+                *ready.entry(place).or_default() += 1;
+            }
+        }
+        let owned = |counts: BTreeMap<(&str, &str), usize>| {
+            counts
+                .into_iter()
+                .map(|((cluster, domain), count)| ((cluster.to_owned(), domain.to_owned()), count))
+                .collect()
+        };
+        Census {
+            asked: owned(asked),
+            ready: owned(ready),
+            storing: storing.into_iter().map(str::to_owned).collect(),
         }
     }
 
