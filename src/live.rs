@@ -16,6 +16,7 @@ mod errors;
 mod exec;
 mod identify;
 mod informer;
+mod item;
 mod kubeconfig;
 mod listing;
 mod local_port;

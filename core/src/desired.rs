@@ -23,8 +23,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::cluster::{Content, Role};
 use serde_json::{Value, json};
 
-use crate::object::{Kind, ObjectKey};
-use crate::observed::{DatabaseScope, Observed};
+use crate::fields;
+use crate::object::{FIELD_MANAGER, Kind, ObjectKey};
+use crate::observed::{DatabaseScope, LiveObject, Memo, Observed};
 use crate::stack::{Cluster, Pool, Reclaim, Stack};
 
 /// Everything a stack asks for.
@@ -54,6 +55,21 @@ pub struct DesiredObject {
     pub summary: String,
     /// Whether it opens the database to the outside.
     pub exposes: bool,
+    /// Many rules ask for the same comparison.
+    departures: Memo<Vec<String>>,
+}
+
+impl DesiredObject {
+    /// One that opens nothing to the outside.
+    fn new(manifest: Value, summary: String) -> Self {
+        Self { manifest, summary, exposes: false, departures: Memo::default() }
+    }
+
+    /// The fields in which a live object is not what the manifest asks for.
+    pub fn departures(&self, live: &LiveObject) -> Vec<String> {
+        let owned = live.owned_by(FIELD_MANAGER);
+        self.departures.of(live, || fields::departures(&self.manifest, &live.value, owned))
+    }
 }
 
 /// One cluster to be there.
@@ -219,7 +235,7 @@ fn namespace(stack: &Stack) -> DesiredObject {
         "kind": "Namespace",
         "metadata": { "name": stack.namespace },
     });
-    DesiredObject { manifest, summary: "kept on destroy".to_owned(), exposes: false }
+    DesiredObject::new(manifest, "kept on destroy".to_owned())
 }
 
 fn desired_cluster(

@@ -222,6 +222,13 @@ pub fn digest(manifest: &Value, live: &Value) -> String {
     sum.hex()
 }
 
+/// The [`digest`] of an object that is just as its manifest says.
+pub fn digest_as_asked(manifest: &Value) -> String {
+    let mut sum = Sum::default();
+    walk(manifest, None, &mut |field| sum.add(field.name, field.value));
+    sum.hex()
+}
+
 /// SHA-256, in hex, of what a live object holds in the fields somebody owns there. A field that is
 /// taken over by another manager changes it, also if its value stays.
 pub fn digest_owned(owned: &BTreeSet<String>, live: &Value) -> String {

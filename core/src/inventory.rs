@@ -75,12 +75,12 @@ impl Item {
 
     /// Notes that a manifest was applied whole.
     pub fn note_applied(&mut self, manifest: &Value) {
-        self.applied = fields::digest(manifest, manifest);
+        self.applied = fields::digest_as_asked(manifest);
     }
 
     /// Whether this very manifest was the last one that was applied whole.
     pub fn is_as_applied(&self, manifest: &Value) -> bool {
-        self.applied == fields::digest(manifest, manifest)
+        self.applied == fields::digest_as_asked(manifest)
     }
 }
 

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use member::Member;
-use memo::Memo;
+pub(crate) use memo::Memo;
 pub use objects::Objects;
 pub use scope::{DatabaseScope, List, Scope};
 pub use version::Version;
@@ -66,7 +66,7 @@ pub struct LiveObject {
     pub managers: Arc<Managers>,
     /// What was worked out of the two.
     #[serde(skip)]
-    digest: Memo,
+    digest: Memo<String>,
 }
 
 /// The fields each manager owns.
@@ -85,14 +85,14 @@ impl LiveObject {
     }
 
     /// An object and who owns its fields.
-    pub fn owned(value: Value, managers: Managers) -> Self {
-        Self { value: Arc::new(value), managers: Arc::new(managers), digest: Memo::default() }
+    pub fn owned(value: Value, managers: impl Into<Arc<Managers>>) -> Self {
+        Self { value: Arc::new(value), managers: managers.into(), digest: Memo::default() }
     }
 
     /// A digest of it, worked out only if no copy of it was asked before. There is one: whoever asks
     /// must always mean the same.
     pub(crate) fn digest_once(&self, work_out: impl FnOnce() -> String) -> String {
-        self.digest.digest(&self.value, &self.managers, work_out)
+        self.digest.of(self, work_out)
     }
 
     /// Its value, to be changed; whoever shares it keeps it as it was.

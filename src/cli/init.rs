@@ -207,7 +207,7 @@ mod tests {
         ] {
             let labels = json!({ "kubernetes.io/hostname": name });
             let node = json!({ "metadata": { "name": name, "labels": labels }, "spec": spec });
-            let node = LiveObject::owned(node, Default::default());
+            let node = LiveObject::of(node);
             seen.objects.insert(ObjectKey::global(Kind::Node, name), node);
         }
         assert_eq!(machines(&seen), ["open"]);

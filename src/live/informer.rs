@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use http_body_util::BodyExt as _;
 use kube::client::Body;
-use serde_json::Value;
+use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::live::errors::Trouble;
+use crate::live::item::Item;
 use crate::live::listing::{live_object, pages};
 use crate::live::request::{Call, Link, encoded};
 use crate::object::{Kind, ObjectKey, with_prefix};
@@ -53,6 +54,13 @@ struct Contents {
     objects: BTreeMap<ObjectKey, LiveObject>,
     /// How often objects have changed whose names begin so, for the prefixes that somebody waits for.
     changes: BTreeMap<String, watch::Sender<u64>>,
+}
+
+/// One line of a watch.
+#[derive(Deserialize)]
+struct Event {
+    r#type: String,
+    object: Item,
 }
 
 impl Informer {
@@ -159,11 +167,11 @@ impl Cache {
     }
 
     /// Answers the version of an event; `None` for an error, such as that the server has forgotten where the watch was.
-    fn take_in(&self, mut event: Value) -> Option<String> {
-        let (key, live) = self.entry(event.get_mut("object")?.take());
+    fn take_in(&self, event: Event) -> Option<String> {
+        let (key, live) = self.entry(event.object);
         let version = live.text("/metadata/resourceVersion")?.to_owned();
         let mut contents = self.contents();
-        match event["type"].as_str()? {
+        match event.r#type.as_str() {
             "ADDED" | "MODIFIED" => drop(contents.objects.insert(key.clone(), live)),
             "DELETED" => drop(contents.objects.remove(&key)),
             "BOOKMARK" => {}
@@ -174,12 +182,9 @@ impl Cache {
         Some(version)
     }
 
-    /// No wait asks who owns a field, and reading that is most of the work.
-    fn entry(&self, mut object: Value) -> (ObjectKey, LiveObject) {
-        if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
-            metadata.remove("managedFields");
-        }
-        live_object(self.kind, object)
+    /// No wait asks who owns a field.
+    fn entry(&self, item: Item) -> (ObjectKey, LiveObject) {
+        live_object(self.kind, item.value)
     }
 }
 

@@ -1,12 +1,11 @@
 //! Lists and single objects, as [`LiveObject`]s.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::certificates::without_keys;
-use crate::fields;
 use crate::live::errors::{Broken, Trouble};
+use crate::live::item::{Item, KnownManagers, ManagedFields};
 use crate::live::request::{Link, asked, encoded, list_path};
 use crate::object::{Kind, Labels, ObjectKey};
 use crate::observed::{List, LiveObject};
@@ -22,9 +21,25 @@ const RESTARTS: usize = 2;
 /// Everything a list names.
 pub(crate) struct Listed {
     /// The objects, with `apiVersion` and `kind`, which items of a list do not carry.
-    pub(crate) items: Vec<Value>,
+    pub(crate) items: Vec<Item>,
     /// The moment it shows; a watch may go on from there.
     pub(crate) version: String,
+}
+
+impl Listed {
+    /// The objects as the rest of the program sees them, under their names.
+    pub(crate) fn into_live(self, kind: Kind) -> Vec<(ObjectKey, LiveObject)> {
+        let mut known = KnownManagers::default();
+        self.items.into_iter().map(|item| live_item(kind, item, &mut known)).collect()
+    }
+}
+
+/// One answer to a LIST.
+#[derive(Deserialize)]
+struct Page {
+    #[serde(default)]
+    metadata: Value,
+    items: Option<Vec<Item>>,
 }
 
 /// Reads a list page by page. Without a `resourceVersion` in the query the server answers with
@@ -48,9 +63,9 @@ pub(crate) async fn selected(
         };
         trouble.unseen(doing, &asked("list", kind, namespace))
     })?;
-    for item in &mut listed.items {
-        item["apiVersion"] = kind.api_version().into();
-        item["kind"] = kind.word().into();
+    for Item { value, .. } in &mut listed.items {
+        value["apiVersion"] = kind.api_version().into();
+        value["kind"] = kind.word().into();
     }
     Ok(listed)
 }
@@ -77,15 +92,12 @@ async fn all_pages(link: &Link, path: &str) -> Result<Listed, Trouble> {
     let mut listed = Listed { items: Vec::new(), version: String::new() };
     let mut next = format!("{path}&limit={PAGE}");
     for _ in 0..PAGES {
-        let mut page = link.read(&next).await?;
-        if let Some(version) = page.pointer("/metadata/resourceVersion").and_then(Value::as_str) {
+        let page: Page = link.read(&next).await?;
+        if let Some(version) = page.metadata["resourceVersion"].as_str() {
             listed.version = version.to_owned();
         }
-        let place = page.pointer("/metadata/continue").and_then(Value::as_str).unwrap_or_default();
-        let place = encoded(place);
-        if let Some(Value::Array(items)) = page.get_mut("items").map(Value::take) {
-            listed.items.extend(items);
-        }
+        let place = encoded(page.metadata["continue"].as_str().unwrap_or_default());
+        listed.items.extend(page.items.into_iter().flatten());
         if place.is_empty() {
             return Ok(listed);
         }
@@ -111,6 +123,15 @@ pub(crate) fn live_object(kind: Kind, mut value: Value) -> (ObjectKey, LiveObjec
         .and_then(Value::as_object_mut)
         .and_then(|metadata| metadata.remove("managedFields"))
         .unwrap_or_default();
+    let item = Item { value, managed: ManagedFields::of(&managed) };
+    live_item(kind, item, &mut KnownManagers::default())
+}
+
+fn live_item(
+    kind: Kind,
+    Item { mut value, managed }: Item,
+    known: &mut KnownManagers,
+) -> (ObjectKey, LiveObject) {
     if kind == Kind::Secret {
         without_keys(&mut value);
     }
@@ -120,24 +141,8 @@ pub(crate) fn live_object(kind: Kind, mut value: Value) -> (ObjectKey, LiveObjec
     // Nobody applies pods or Nodes, so that nobody asks who owns their fields.
     match kind {
         Kind::Pod | Kind::Node => (key, LiveObject::of(value)),
-        _ => (key, LiveObject::owned(value, managers(&managed))),
+        _ => (key, LiveObject::owned(value, known.of(managed))),
     }
-}
-
-/// Who owns which fields. Status is the controllers' own and left out; `scale` is not: that is how
-/// `kubectl scale` and an autoscaler come to own `.spec.replicas`. What is in `data` stands in no manifest of a plan.
-pub(crate) fn managers(managed: &Value) -> BTreeMap<String, BTreeSet<String>> {
-    let mut found: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for entry in managed.as_array().into_iter().flatten() {
-        let text = |name: &str| entry.get(name).and_then(Value::as_str).unwrap_or_default();
-        if text("subresource") == "status" {
-            continue;
-        }
-        let paths = fields::owned_paths(&entry["fieldsV1"]);
-        let paths = paths.into_iter().filter(|path| !path.starts_with(".data"));
-        found.entry(text("manager").to_owned()).or_default().extend(paths);
-    }
-    found
 }
 
 #[cfg(test)]
@@ -161,7 +166,7 @@ mod tests {
             { "manager": "kube-controller-manager", "operation": "Update", "subresource": "status",
               "fieldsV1": { "f:status": { "f:replicas": {} } } },
         ]);
-        let found = managers(&managed);
+        let found = ManagedFields::of(&managed).managers();
         let names: Vec<&str> = found.keys().map(String::as_str).collect();
         assert_eq!(names, ["kubectl", "tsinfra"]);
         assert!(found["kubectl"].contains(".spec.replicas"));
@@ -225,8 +230,8 @@ mod tests {
         };
         let listed = tokio::task::LocalSet::new().run_until(run).await;
         let names: Vec<&Value> =
-            listed.items.iter().map(|item| &item["metadata"]["name"]).collect();
+            listed.items.iter().map(|item| &item.value["metadata"]["name"]).collect();
         assert_eq!(names, ["a", "b"]);
-        assert_eq!((listed.version.as_str(), &listed.items[0]["kind"]), ("5", &json!("Pod")));
+        assert_eq!((listed.version.as_str(), &listed.items[0].value["kind"]), ("5", &json!("Pod")));
     }
 }

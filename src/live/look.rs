@@ -105,11 +105,11 @@ impl Looks {
     async fn read(&self, link: &Link, read: &Read<'_>) -> Result<Found, Unseen> {
         match read {
             Read::List { kind, namespace, selector } => {
-                let items = selected(link, *kind, *namespace, selector).await?.items;
+                let found = selected(link, *kind, *namespace, selector).await?.into_live(*kind);
                 if selector.is_empty() {
-                    self.sizes.borrow_mut().insert(*kind, items.len());
+                    self.sizes.borrow_mut().insert(*kind, found.len());
                 }
-                Ok(items.into_iter().map(|item| live_object(*kind, item)).collect())
+                Ok(found)
             }
             Read::Get(key) => {
                 let found = link.find(key).await.map_err(|trouble| {
@@ -145,7 +145,7 @@ fn asked_for(scope: &Scope, found: &Objects) -> Objects {
 async fn all_machines(link: &Link) -> Found {
     let wanted = List { kind: Kind::Node, namespace: None, labels: Labels::new() };
     match pages(link, &list_query(&wanted)).await {
-        Ok(listed) => listed.items.into_iter().map(|item| live_object(Kind::Node, item)).collect(),
+        Ok(listed) => listed.into_live(Kind::Node),
         Err(trouble) => {
             if matches!(&trouble, Trouble::Failed(failure) if failure.code == 403) {
                 link.bars_machines.store(true, Ordering::Relaxed);

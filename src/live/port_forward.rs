@@ -64,7 +64,7 @@ pub(super) async fn pods(
     is_fit: impl Fn(&Value) -> bool,
 ) -> Result<Vec<String>, Unseen> {
     let listed = list(link, wanted).await?;
-    Ok(names(listed.items.iter().filter(|pod| is_fit(pod))))
+    Ok(names(listed.items.iter().map(|pod| &pod.value).filter(|pod| is_fit(pod))))
 }
 
 /// The names of pods, in order.

@@ -11,7 +11,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::live::errors::Trouble;
-use crate::live::listing::{live_object, pages};
+use crate::live::listing::pages;
 use crate::live::request::{Link, encoded};
 use crate::live::watch::get_query;
 use crate::object::ObjectKey;
@@ -56,8 +56,8 @@ impl Reasons {
                 break;
             }
             let read = async {
-                let items = pages(link, &get_query(&key)).await?.items;
-                Ok(items.into_iter().next().map(|item| live_object(key.kind, item).1))
+                let found = pages(link, &get_query(&key)).await?.into_live(key.kind);
+                Ok(found.into_iter().next().map(|(_, live)| live))
             };
             match self.machines.read(&key.name, may_lag, read).await {
                 Ok(live) => drop(found.insert(key, live)),
@@ -117,7 +117,7 @@ async fn events(link: &Link, namespace: &str) -> Result<Vec<EventNote>, Unseen> 
         };
         trouble.unseen(format!("listing events in namespace `{namespace}`"), &ask)
     })?;
-    Ok(newest(listed.items))
+    Ok(newest(listed.items.into_iter().map(|item| item.value).collect()))
 }
 
 /// The newest warnings, each said once.

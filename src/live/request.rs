@@ -11,6 +11,7 @@ use hyper::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER, WARNING};
 use hyper::{Method, Request, Response};
 use kube::Client;
 use kube::client::Body;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -227,11 +228,12 @@ impl Link {
     }
 
     /// Reads: nothing is lost by saying it again, so a break is not the end yet.
-    pub(crate) async fn read(&self, path: &str) -> Result<Value, Trouble> {
+    pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, Trouble> {
         let call = Call::get(path.to_owned());
+        let ask = async || self.hear(&call).await?.judge_as();
         for pause in READ_PAUSES {
             let begun = Instant::now();
-            match self.ask(&call).await {
+            match ask().await {
                 Err(trouble) if may_pass(&trouble) && begun.elapsed() < QUICK => {
                     let why = trouble.plain();
                     let _told = self.again.tell(format!("{} is sent again: {why}", call.told()));
@@ -240,7 +242,7 @@ impl Link {
                 result => return result,
             }
         }
-        self.ask(&call).await
+        ask().await
     }
 
     /// An object, or nothing if it is not there.
@@ -314,15 +316,18 @@ impl Reply {
     }
 
     fn judge(&self) -> Result<Value, Trouble> {
-        let body: Value = serde_json::from_slice(&self.body).unwrap_or_default();
-        match self.code {
-            200..=299 if !body.is_null() => Ok(body),
-            200..=299 => {
-                let why = "the server's answer is not JSON; is this an API server?".to_owned();
-                Err(Trouble::Broken(Broken { why, sent: true, passing: false }))
-            }
-            code => Err(Trouble::Failed(refusal(code, &body))),
+        self.judge_as()
+    }
+
+    fn judge_as<T: DeserializeOwned>(&self) -> Result<T, Trouble> {
+        if !(200..300).contains(&self.code) {
+            let body = serde_json::from_slice(&self.body).unwrap_or_default();
+            return Err(Trouble::Failed(refusal(self.code, &body)));
         }
+        serde_json::from_slice::<Option<T>>(&self.body).ok().flatten().ok_or_else(|| {
+            let why = "the server's answer is not JSON; is this an API server?".to_owned();
+            Trouble::Broken(Broken { why, sent: true, passing: false })
+        })
     }
 }
 

@@ -71,7 +71,7 @@ async fn allows(link: &Link, right: &Right, name: Option<&String>) -> Option<boo
 
 /// The minor number of the server's release.
 async fn release(link: &Link) -> Option<u32> {
-    let version = link.read("/version").await.ok()?;
+    let version: serde_json::Value = link.read("/version").await.ok()?;
     let digits = version["minor"].as_str()?.trim_end_matches(|it: char| !it.is_ascii_digit());
     digits.parse().ok()
 }

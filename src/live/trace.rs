@@ -247,7 +247,8 @@ mod tests {
             config.auth_info.token = Some("swordfish".to_owned().into());
             let client = client::build(config, None, Trace { detail, write }).expect("a client");
             let link = Link::new(client, link.server.clone(), 1);
-            let read = link.read("/api/v1/namespaces/a/secrets/b").await.expect("a Secret");
+            let read: serde_json::Value =
+                link.read("/api/v1/namespaces/a/secrets/b").await.expect("a Secret");
             assert_eq!(read["data"]["password"], password);
             let call = Call::get("/api".to_owned());
             assert!(link.ask(&call).await.is_err());

@@ -49,7 +49,7 @@ pub fn object(
         },
     });
     let summary = "certificates, valid for five years".to_owned();
-    Some((key, DesiredObject { manifest, summary, exposes: false }))
+    Some((key, DesiredObject::new(manifest, summary)))
 }
 
 /// Which certificates a cluster has.

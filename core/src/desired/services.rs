@@ -50,7 +50,7 @@ fn governing_service(stack: &Stack, cluster: &Cluster, pool: &Pool) -> (ObjectKe
     });
     let summary = format!("names of the {}s in DNS", workload.title);
     let key = ObjectKey::within(Kind::Service, &stack.namespace, name);
-    (key, DesiredObject { manifest, summary, exposes: false })
+    (key, DesiredObject::new(manifest, summary))
 }
 
 fn client_service(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, DesiredObject)> {
@@ -90,7 +90,7 @@ fn client_service(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, Desire
         manifest["metadata"]["annotations"] = json!(cluster.expose.annotations);
     }
     let key = ObjectKey::within(Kind::Service, &stack.namespace, &cluster.name);
-    Some((key, DesiredObject { manifest, summary, exposes }))
+    Some((key, DesiredObject { exposes, ..DesiredObject::new(manifest, summary) }))
 }
 
 /// One budget for all pools of a domain, because they vote together; never two on one pod,
@@ -121,5 +121,5 @@ fn budget(stack: &Stack, cluster: &Cluster, domain: &str) -> Option<(ObjectKey, 
     });
     let summary = format!("at most 1 of {members} {domain} members unavailable");
     let key = ObjectKey::within(Kind::PodDisruptionBudget, &stack.namespace, name);
-    Some((key, DesiredObject { manifest, summary, exposes: false }))
+    Some((key, DesiredObject::new(manifest, summary)))
 }

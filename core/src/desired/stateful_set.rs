@@ -86,7 +86,7 @@ pub fn object(
         }
         None => manifest,
     };
-    (key, DesiredObject { manifest, summary, exposes: false })
+    (key, DesiredObject::new(manifest, summary))
 }
 
 /// What the set says beyond what Kubernetes knows: its protection, and what is called otherwise by

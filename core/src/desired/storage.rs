@@ -148,7 +148,7 @@ fn class(stack: &Stack, tier: &Tier) -> Option<(ObjectKey, DesiredObject)> {
         manifest["metadata"]["annotations"] = json!({ ANNOTATION_CALLED: called });
     }
     let summary = format!("tier `{}`: {what}, {}", called.name(), policy(tier.reclaim));
-    let object = DesiredObject { manifest, summary, exposes: false };
+    let object = DesiredObject::new(manifest, summary);
     Some((ObjectKey::global(Kind::StorageClass, name), object))
 }
 
@@ -179,7 +179,7 @@ fn persistent_volume(
         },
     });
     let summary = format!("{} of {} on {}", volume.path, volume.capacity, volume.node);
-    let object = DesiredObject { manifest, summary, exposes: false };
+    let object = DesiredObject::new(manifest, summary);
     (ObjectKey::global(Kind::PersistentVolume, name), object)
 }
 

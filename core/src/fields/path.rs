@@ -69,7 +69,7 @@ pub fn covers(outer: &str, inner: &str) -> bool {
 /// Whether a path text names one of these fields, something inside one, or what one is inside of:
 /// whether one of them [`covers`] it or it covers one of them. Not every one of them is looked at.
 pub fn touches(fields: &BTreeSet<String>, path: &str) -> bool {
-    is_covered(fields, path) || inside(fields, path).next().is_some()
+    inside(fields, path).next().is_some() || is_covered(fields, path)
 }
 
 /// Whether one of these fields [`covers`] a path text. Not every one of them is looked at.

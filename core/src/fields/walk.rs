@@ -21,16 +21,16 @@ pub struct Field<'a> {
 }
 
 /// Visits what [`super::leaves`] names, in the same order.
-pub fn walk(object: &Value, beside: Option<&Value>, visit: &mut impl FnMut(&Field<'_>)) {
+pub fn walk(object: &Value, beside: Option<&Value>, visit: &mut dyn FnMut(&Field<'_>)) {
     let mut walk = Walk { name: String::new(), containers: 0, visit };
     walk.go(Place { depth: 0, in_metadata: false, field: None }, object, beside);
 }
 
-struct Walk<'v, V: FnMut(&Field<'_>)> {
+struct Walk<'v> {
     name: String,
     /// How many of the fields around are called `containers`.
     containers: usize,
-    visit: &'v mut V,
+    visit: &'v mut dyn FnMut(&Field<'_>),
 }
 
 /// Where a walk is, as far as it matters.
@@ -42,7 +42,7 @@ struct Place<'a> {
     field: Option<&'a str>,
 }
 
-impl<V: FnMut(&Field<'_>)> Walk<'_, V> {
+impl Walk<'_> {
     fn go(&mut self, place: Place<'_>, value: &Value, beside: Option<&Value>) {
         let inside = self.containers > 0;
         let shape = place.field.map_or(Shape::Granular, |field| shape(field, || inside));
@@ -53,9 +53,9 @@ impl<V: FnMut(&Field<'_>)> Walk<'_, V> {
                 }
             }
             (Value::Array(list), Shape::Keyed(keys)) => {
-                let others = ByFirstKey::of(keys, beside);
-                for child in in_order(keys, list) {
-                    let beside = others.same_as(child);
+                let others = beside.and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+                for (index, child) in in_order(keys, list) {
+                    let beside = counterpart(keys, (index, child), others);
                     let end = self.name.len();
                     push_keyed(&mut self.name, keys, child);
                     self.go(
@@ -86,53 +86,34 @@ impl<V: FnMut(&Field<'_>)> Walk<'_, V> {
     }
 }
 
-/// The elements of a list, sorted by the text of their first key: a pod's variables are too many to pass all for each.
-struct ByFirstKey<'a> {
-    keys: &'a [&'a str],
-    elements: Vec<(Option<&'a str>, &'a Value)>,
+/// The element of another list that has the same keys. Mostly it stands at the same place, and a pod's variables are too many to
+/// pass all for each.
+fn counterpart<'a>(
+    keys: &[&str],
+    (place, element): (usize, &Value),
+    others: &'a [Value],
+) -> Option<&'a Value> {
+    let (before, from_place) = others.split_at(place.min(others.len()));
+    from_place.iter().chain(before).find(|other| is_same_element(keys, other, element))
 }
 
-impl<'a> ByFirstKey<'a> {
-    fn of(keys: &'a [&'a str], list: Option<&'a Value>) -> Self {
-        let list = list.and_then(Value::as_array).into_iter().flatten();
-        let mut elements: Vec<_> = list.map(|one| (first_key(keys, one), one)).collect();
-        elements.sort_by_key(|(key, _)| *key);
-        Self { keys, elements }
-    }
-
-    /// The first one with the keys of an element.
-    fn same_as(&self, element: &Value) -> Option<&'a Value> {
-        let key = first_key(self.keys, element);
-        let alike = &self.elements[self.elements.partition_point(|(it, _)| *it < key)..];
-        let mut alike = alike.iter().take_while(|(it, _)| *it == key).map(|(_, one)| *one);
-        alike.find(|other| is_same_element(self.keys, other, element))
-    }
-}
-
-fn first_key<'a>(keys: &[&str], element: &'a Value) -> Option<&'a str> {
-    element.get(*keys.first()?)?.as_str()
-}
-
-/// The elements of a list in the order of their keys.
-fn in_order<'a>(keys: &[&str], list: &'a [Value]) -> Vec<&'a Value> {
-    let mut all: Vec<&Value> = list.iter().collect();
+/// The elements of a list with their places, in the order of their keys.
+fn in_order<'a>(keys: &[&str], list: &'a [Value]) -> Vec<(usize, &'a Value)> {
+    let mut all: Vec<(usize, &Value)> = list.iter().enumerate().collect();
+    let plain_name = |one: &'a Value| match keys {
+        [key] => one.get(*key)?.as_str().filter(|name| plain(name)),
+        _ => None,
+    };
     if all.len() < 2 {
         return all;
     }
-    if let [key] = keys
-        && let Some(mut named) = all
-            .iter()
-            .map(|one| Some((one.get(*key)?.as_str().filter(|name| plain(name))?, *one)))
-            .collect::<Option<Vec<_>>>()
-    {
+    match list.iter().map(plain_name).collect::<Option<Vec<&str>>>() {
         // Plain texts are in the order of their JSON texts.
-        named.sort_by_key(|(name, _)| *name);
-        return named.into_iter().map(|(_, one)| one).collect();
+        Some(names) => all.sort_by_key(|(place, _)| names[*place]),
+        None => all.sort_by_cached_key(|(_, one)| -> Vec<String> {
+            keys.iter().map(|key| one.get(*key).unwrap_or(&Value::Null).to_string()).collect()
+        }),
     }
-    let text = |value: &&Value| -> Vec<String> {
-        keys.iter().map(|key| value.get(*key).unwrap_or(&Value::Null).to_string()).collect()
-    };
-    all.sort_by_cached_key(text);
     all
 }
 

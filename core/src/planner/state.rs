@@ -10,7 +10,7 @@ use crate::plan::selection::Parts;
 use crate::plan::step::{Action, StepName};
 use crate::plan::{Plan, Purpose};
 use crate::planner::facts::ownership::{self, concerns};
-use crate::planner::facts::{database, deleted_members, differences, left_data};
+use crate::planner::facts::{database, deleted_members, left_data};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::fixed_settings;
 use crate::stack::Stack;
@@ -109,7 +109,7 @@ fn items(input: &PlanInput<'_>, mut items: BTreeMap<ObjectKey, Item>) -> BTreeMa
         let item = items.entry(key.clone()).or_default();
         item.meet(live.uid(), live.is_leaving());
         if let Some(object) = input.desired.objects.get(key)
-            && differences::departures(object, live).is_empty()
+            && object.departures(live).is_empty()
         {
             item.note_applied(&object.manifest);
         }

@@ -71,7 +71,7 @@ pub(super) async fn transports(
     scope: &DatabaseScope,
 ) -> Result<Vec<Transport>, Unseen> {
     let pods = selected(link, Kind::Pod, Some(&scope.namespace), &selector(&scope.labels)).await?;
-    Ok(through(scope, pods.items.iter()))
+    Ok(through(scope, pods.items.iter().map(|pod| &pod.value)))
 }
 
 /// The same, where the pods were read with other objects.

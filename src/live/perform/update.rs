@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::{TRIES, given_up};
 use crate::live::certificates::with_certificates;
 use crate::live::errors::{Asked, Trouble};
-use crate::live::listing::managers;
+use crate::live::item::ManagedFields;
 use crate::live::ownership::{Keep, settle};
 use crate::live::request::{Link, asked};
 use crate::live::write::{Run, apply, conflicts, is_another_object};
@@ -72,7 +72,8 @@ impl Update<'_> {
     }
 
     fn is_due(&self, live: &Value) -> Result<bool, Refused> {
-        let owned = managers(&live["metadata"]["managedFields"]).remove(FIELD_MANAGER);
+        let owned =
+            ManagedFields::of(&live["metadata"]["managedFields"]).managers().remove(FIELD_MANAGER);
         let due = self.change.is_due(live, &owned.unwrap_or_default());
         due.map_err(|why| self.stale(&why))
     }

@@ -29,7 +29,7 @@ pub fn drafts(stack: &Stack, desired: &Desired, observed: &Observed) -> Vec<Draf
             Some(_) if matches!(key.kind, Kind::Namespace | Kind::Secret) => {}
             Some(live)
                 if !ownership::may_touch(stack, observed, key, live)
-                    || departures(object, live).is_empty() => {}
+                    || object.departures(live).is_empty() => {}
             Some(live) => drafts.push(draft(key, object, Some(live))),
         }
     }
@@ -45,15 +45,6 @@ pub fn draft(key: &ObjectKey, object: &DesiredObject, live: Option<&LiveObject>)
         None => object.manifest.clone(),
     };
     Draft { object: key.clone(), manifest, uid, force: false }
-}
-
-/// The fields in which a live object is not what its manifest asks for.
-pub fn departures(object: &DesiredObject, live: &LiveObject) -> Vec<String> {
-    fields::departures(&object.manifest, &live.value, ours(live))
-}
-
-fn ours(live: &LiveObject) -> &BTreeSet<String> {
-    live.owned_by(FIELD_MANAGER)
 }
 
 /// The fields an object differs in from what the stack asks for, by what Kubernetes would store.
@@ -75,7 +66,7 @@ pub fn changed_fields(
             differences(&live.value, &after, conflicts)
         }
         None => {
-            let after = merge::applied(&live.value, &object.manifest, ours(live));
+            let after = merge::applied(&live.value, &object.manifest, live.owned_by(FIELD_MANAGER));
             differences(&live.value, &after, conflicts)
         }
     };

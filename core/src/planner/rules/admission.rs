@@ -13,7 +13,6 @@ use crate::object::{Kind, ObjectKey};
 use crate::observed::{LiveObject, Observed};
 use crate::plan::rule::Rule;
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::differences::departures;
 use crate::planner::facts::ownership::may_touch;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::admission::quota::EXCEEDED;
@@ -96,7 +95,7 @@ pub fn newcomers<'a>(
             return Some(Newcomers { set, wanted, live, replace: true });
         };
         let is_of_pods = |path: &String| path.starts_with(".spec.template");
-        let replace = departures(wanted, there).iter().any(is_of_pods);
+        let replace = wanted.departures(there).iter().any(is_of_pods);
         let members = wanted.manifest["spec"]["replicas"].as_i64();
         let gets_more = members > there.number("/spec/replicas");
         let gets_any = (replace || gets_more) && may_touch(stack, observed, set, there);

@@ -40,7 +40,7 @@ pub fn changes(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             Some(live) if !ownership::may_touch(input.stack, input.observed, key, live) => {
                 foreign(input, plan, key, live);
             }
-            Some(live) if differences::departures(object, live).is_empty() => {}
+            Some(live) if object.departures(live).is_empty() => {}
             Some(live) => update(input, plan, key, object, live),
         }
     }

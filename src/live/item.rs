@@ -1,0 +1,145 @@
+//! An object in a list or a watch, read with its `managedFields` apart. Those are half of its text, and the same for all objects
+//! that were made alike: they are worked out once a list.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
+
+use crate::fields;
+use crate::observed::Managers;
+
+/// An object of a list or of an event.
+pub(crate) struct Item {
+    /// The object without `metadata.managedFields`.
+    pub(crate) value: Value,
+    /// Who owns which of its fields.
+    pub(crate) managed: ManagedFields,
+}
+
+/// The entries of `metadata.managedFields`.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+pub(crate) struct ManagedFields(Vec<Entry>);
+
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(default)]
+struct Entry {
+    manager: String,
+    subresource: String,
+    /// As JSON text.
+    #[serde(rename = "fieldsV1", deserialize_with = "json_text")]
+    fields: Vec<u8>,
+}
+
+fn json_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+    let mut text = serde_json::Serializer::new(Vec::new());
+    serde_transcode::transcode(deserializer, &mut text).map_err(D::Error::custom)?;
+    Ok(text.into_inner())
+}
+
+impl ManagedFields {
+    /// Those of an object that was read whole; none, if they are not what the API says.
+    pub(crate) fn of(managed: &Value) -> Self {
+        Self::deserialize(managed).unwrap_or_default()
+    }
+
+    /// Who owns which fields. Status is the controllers' own and left out; `scale` is not: that is how
+    /// `kubectl scale` and an autoscaler come to own `.spec.replicas`. What is in `data` stands in no manifest of a plan.
+    pub(crate) fn managers(&self) -> Managers {
+        let mut found = Managers::new();
+        for entry in self.0.iter().filter(|entry| entry.subresource != "status") {
+            let set = serde_json::from_slice(&entry.fields).unwrap_or_default();
+            let paths = fields::owned_paths(&set).into_iter();
+            let paths = paths.filter(|path| !path.starts_with(".data"));
+            found.entry(entry.manager.clone()).or_default().extend(paths);
+        }
+        found
+    }
+}
+
+/// The managers that were worked out so far.
+#[derive(Default)]
+pub(crate) struct KnownManagers(BTreeMap<ManagedFields, Arc<Managers>>);
+
+impl KnownManagers {
+    /// Those of an object, shared with all that have the same.
+    pub(crate) fn of(&mut self, managed: ManagedFields) -> Arc<Managers> {
+        Arc::clone(self.0.entry(managed).or_insert_with_key(|managed| managed.managers().into()))
+    }
+}
+
+impl<'de> Deserialize<'de> for Item {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Part::Object.deserialize(deserializer)
+    }
+}
+
+/// Which map is being read.
+#[derive(Clone, Copy)]
+enum Part {
+    Object,
+    Metadata,
+}
+
+impl<'de> DeserializeSeed<'de> for Part {
+    type Value = Item;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Item, D::Error> {
+        deserializer.deserialize_map(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Part {
+    type Value = Item;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a Kubernetes object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Item, A::Error> {
+        let (mut map, mut managed) = (Map::new(), ManagedFields::default());
+        while let Some(name) = fields.next_key::<String>()? {
+            match (self, name.as_str()) {
+                (Self::Object, "metadata") => {
+                    let metadata = fields.next_value_seed(Self::Metadata)?;
+                    map.insert(name, metadata.value);
+                    managed = metadata.managed;
+                }
+                (Self::Metadata, "managedFields") => {
+                    managed = fields.next_value::<Option<_>>()?.unwrap_or_default();
+                }
+                _ => drop(map.insert(name, fields.next_value()?)),
+            }
+        }
+        Ok(Item { value: map.into(), managed })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn item(name: &str, field: &str) -> Item {
+        let entry =
+            json!({ "manager": "a", "time": name, "fieldsV1": { "f:spec": { field: {} } } });
+        let object = json!({ "metadata": { "name": name, "managedFields": [entry] }, "spec": {} });
+        serde_json::from_str(&object.to_string()).expect("an object")
+    }
+
+    #[test]
+    fn objects_that_were_made_alike_share_their_managers() {
+        let (one, mut known) = (item("one", "f:x"), KnownManagers::default());
+        assert_eq!(one.value, json!({ "metadata": { "name": "one" }, "spec": {} }));
+        let all = [one, item("two", "f:x"), item("three", "f:y")].map(|it| known.of(it.managed));
+        assert!(Arc::ptr_eq(&all[0], &all[1]));
+        assert_eq!(
+            (&all[0]["a"], &all[2]["a"]),
+            (&[".spec.x".into()].into(), &[".spec.y".into()].into())
+        );
+    }
+}
