@@ -8,6 +8,7 @@ mod live {
     pub(crate) mod bed;
     pub(crate) mod twin;
 }
+mod reaction;
 mod server;
 #[path = "../../tests/large/stacks.rs"]
 mod stacks;
@@ -72,11 +73,14 @@ fn main() {
     let clusters = std::env::args().find_map(|it| it.parse().ok()).unwrap_or(CLUSTERS);
     let all = !TOOLS.iter().any(|tool| is_said(tool.name));
     let peers = live::bed::build("../../benches/peers/build-tools").expect("the peers are built");
-    let mut rows = Vec::new();
+    let (mut rows, mut reactions) = (Vec::new(), Vec::new());
     for tool in TOOLS.iter().filter(|tool| all || is_said(tool.name)) {
         let server =
             Server::start(&peers.join("kubectl"), is_said("starved"), tool.name == "tsinfra");
         rows.push(TASKS.map(|task| row(&server, &peers, tool, clusters, task)));
+        if tool.name == "tsinfra" {
+            reactions = reaction::times(server.user_kubeconfig());
+        }
     }
     println!(
         "{} objects in {clusters} clusters\n",
@@ -88,6 +92,12 @@ fn main() {
     println!("{}|", "|---".repeat(8));
     for task in 0..TASKS.len() {
         rows.iter().for_each(|of_tool| println!("{}", of_tool[task]));
+    }
+    if let Some(longest) = reactions.last() {
+        let (median, count) = (reactions[reactions.len() / 2], reactions.len());
+        println!(
+            "\nA wait of tsinfra ends {median:.0?} after a write is sent, {longest:.0?} at most, of {count} writes"
+        );
     }
 }
 
