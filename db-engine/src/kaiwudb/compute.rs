@@ -24,7 +24,7 @@ pub const OFF: &str = "[-role=compute]";
 pub const ANYWHERE: &str = "[]";
 
 /// How many replicas the database's own ranges are to have in a new cluster.
-const OWN_REPLICAS: u32 = 5;
+const DEFAULT_SYSTEM_REPLICAS: u32 = 5;
 
 /// Those of the zones that every cluster of a release has whose ranges may come onto nodes that only compute, by what each says.
 /// Zones of users go by the default one unless they say otherwise; one for a table of time series would have those for its parts
@@ -43,7 +43,7 @@ pub fn due(all: &Zones, cluster: &ClusterSpec, topology: &Topology) -> Option<Da
     let said = all.keep_off?;
     let zones = Some(&topology.open_zones).filter(|zones| !zones.is_empty())?;
     // A stack with five replicas or more has as many nodes that store.
-    let fewer = own_replicas(all, 3).filter(|_| cluster.data_replication < OWN_REPLICAS);
+    let fewer = own_replicas(all, 3).filter(|_| cluster.data_replication < DEFAULT_SYSTEM_REPLICAS);
     let keep_off = zones.iter().map(|zone| format!("ALTER {zone} {said}"));
     let text = fewer.chain(keep_off).collect::<Vec<String>>().join("; ");
     let names: Vec<&str> = cluster.queriers.iter().map(|address| host(address)).collect();
@@ -66,11 +66,14 @@ pub fn lifted(all: &Zones, cluster: &ClusterSpec, topology: &Topology) -> Option
     }
     // Replicas come first: the first open zone ends this change for later plans, and a constraint that stays does no harm.
     let anywhere = all.of(&topology.version).map(|zone| format!("ALTER {zone} {said}"));
-    let text = own_replicas(all, OWN_REPLICAS).chain(anywhere).collect::<Vec<String>>().join("; ");
+    let text = own_replicas(all, DEFAULT_SYSTEM_REPLICAS)
+        .chain(anywhere)
+        .collect::<Vec<String>>()
+        .join("; ");
     Some(DatabaseChange {
         name: "constraints".to_owned(),
         title: format!(
-            "set the zones back: `CONFIGURE ZONE` without `-{LOCALITY}`, {OWN_REPLICAS} replicas of system ranges"
+            "set the zones back: `CONFIGURE ZONE` without `-{LOCALITY}`, {DEFAULT_SYSTEM_REPLICAS} replicas of system ranges"
         ),
         because: "the stack has no pool of role `compute` any more".to_owned(),
         member: None,

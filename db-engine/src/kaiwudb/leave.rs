@@ -12,7 +12,7 @@ use crate::removal::{listed, needs_another, others_run, still_reached};
 use crate::statement::{Answer, Statement};
 
 /// How many replicas KaiwuDB's own ranges have at least, whatever all others have: with fewer nodes none of them leaves any.
-const OWN_REPLICAS: u32 = 3;
+const LEAST_SYSTEM_REPLICAS: u32 = 3;
 
 /// Has the allocator look at a range, up to its id.
 pub(super) const ALLOCATE: &str = "allocate range ";
@@ -88,7 +88,7 @@ fn enough_stay(cluster: &ClusterSpec, topology: &Topology, address: &str) -> Res
     let stay = topology.members.keys().filter(stores).count();
     let of_databases = cluster.databases.values().map(|database| database.replicas).max();
     let declared = cluster.data_replication.max(of_databases.unwrap_or(0));
-    let replicas = declared.max(topology.zone_replicas).max(OWN_REPLICAS);
+    let replicas = declared.max(topology.zone_replicas).max(LEAST_SYSTEM_REPLICAS);
     if stay < usize::try_from(replicas).unwrap_or(usize::MAX) {
         return Err(Unfit::new(
             format!("{stay} nodes would stay, but ranges have {replicas} replicas"),
