@@ -155,7 +155,7 @@ impl LiveObject {
 
     /// Whether a pod says it is ready.
     pub fn is_ready(&self) -> bool {
-        self.condition("Ready").is_some_and(|ready| ready.get("status") == Some(&"True".into()))
+        self.condition("Ready").is_some_and(|ready| ready["status"] == "True")
     }
 
     /// Whether a pod is ready and stays, so that clients are sent to it.
@@ -199,7 +199,7 @@ impl LiveObject {
     /// A condition of its status, by type.
     pub fn condition(&self, name: &str) -> Option<&Value> {
         let conditions = object::at(&self.value, "/status/conditions")?.as_array()?;
-        conditions.iter().find(|condition| condition.get("type") == Some(&name.into()))
+        conditions.iter().find(|condition| condition["type"] == name)
     }
 
     /// A whole number anywhere in it, by JSON pointer; absent counts as none.

@@ -4,6 +4,7 @@
 //! which does not know them may pass over, and drop when it writes; what must be heeded or kept is
 //! a new major number, and one that is not ours is refused unread.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::Error as _;
@@ -126,9 +127,10 @@ pub fn unknown(error: &serde_json::Error) -> String {
 fn digest(value: &Value) -> String {
     let text = match value {
         Value::Object(members) if members.contains_key(DIGEST) => {
-            let mut plain = members.clone();
+            let mut plain: BTreeMap<&str, &Value> = BTreeMap::new();
+            plain.extend(members.iter().map(|(name, value)| (name.as_str(), value)));
             plain.remove(DIGEST);
-            Value::Object(plain).to_string()
+            serde_json::to_string(&plain).unwrap_or_default()
         }
         whole => whole.to_string(),
     };

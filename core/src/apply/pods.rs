@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::object::{Kind, ObjectKey};
+use crate::object::{Kind, ObjectKey, at};
 use crate::observed::{EventNote, LiveObject, Observed};
 use crate::plan::step::STARTED_AT;
 
@@ -195,11 +195,11 @@ fn moment(time: &str) -> String {
 
 /// Whether a pod has come further since a warning was last given: a condition of it turned, or a container started.
 fn is_overtaken(event: &EventNote, pod: &LiveObject) -> bool {
-    let list = |place: &str| pod.value.pointer(place).and_then(Value::as_array);
+    let list = |place: &str| at(&pod.value, place).and_then(Value::as_array);
     let turned = list("/status/conditions").into_iter().flatten();
     let turned = turned.filter_map(|condition| condition.get("lastTransitionTime"));
     let containers = CONTAINERS.iter().filter_map(|place| list(place)).flatten();
-    let started = containers.filter_map(|status| status.pointer("/state/running/startedAt"));
+    let started = containers.filter_map(|status| at(status, "/state/running/startedAt"));
     let mut since = turned.chain(started).filter_map(Value::as_str);
     since.any(|since| is_before(&event.at, since))
 }
@@ -215,15 +215,15 @@ fn is_before(one: &str, other: &str) -> bool {
 
 /// The reason a container is kept from running, e.g. `ImagePullBackOff: …`.
 fn waiting_container(pod: &LiveObject) -> Option<String> {
-    let containers = CONTAINERS.iter().filter_map(|place| pod.value.pointer(place)?.as_array());
+    let containers = CONTAINERS.iter().filter_map(|place| at(&pod.value, place)?.as_array());
     containers.flatten().find_map(|status| {
-        let waiting = status.pointer("/state/waiting")?;
+        let waiting = at(status, "/state/waiting")?;
         let reason = waiting.get("reason").and_then(Value::as_str)?;
         if matches!(reason, "ContainerCreating" | "PodInitializing") {
             return None;
         }
         let message = waiting.get("message").and_then(Value::as_str).unwrap_or_default();
-        let last = status.pointer("/lastState/terminated/exitCode").and_then(Value::as_i64);
+        let last = at(status, "/lastState/terminated/exitCode").and_then(Value::as_i64);
         let last = last.map_or(String::new(), |code| format!(" (last exit code {code})"));
         Some(match message {
             "" => format!("{reason}{last}"),
@@ -234,15 +234,15 @@ fn waiting_container(pod: &LiveObject) -> Option<String> {
 
 /// Whether a container of a pod ends again and again: what it said last tells why.
 pub fn is_crashing(pod: &LiveObject) -> bool {
-    let containers = CONTAINERS.iter().filter_map(|place| pod.value.pointer(place)?.as_array());
-    let mut reasons = containers.flatten().filter_map(|it| it.pointer("/state/waiting/reason"));
+    let containers = CONTAINERS.iter().filter_map(|place| at(&pod.value, place)?.as_array());
+    let mut reasons = containers.flatten().filter_map(|it| at(it, "/state/waiting/reason"));
     reasons.any(|reason| reason == "CrashLoopBackOff")
 }
 
 fn unbound_claim(key: &ObjectKey, pod: &LiveObject, seen: &Observed) -> Option<String> {
-    let volumes = pod.value.pointer("/spec/volumes")?.as_array()?;
+    let volumes = at(&pod.value, "/spec/volumes")?.as_array()?;
     let claims = volumes.iter().filter_map(|volume| {
-        volume.pointer("/persistentVolumeClaim/claimName").and_then(Value::as_str)
+        at(volume, "/persistentVolumeClaim/claimName").and_then(Value::as_str)
     });
     for name in claims {
         let claim =

@@ -25,7 +25,7 @@ pub fn of_set(set: &ObjectKey, manifest: &Value, ordinal: u64) -> (ObjectKey, Va
         ("subdomain".to_owned(), subdomain),
         ("volumes".to_owned(), volumes.into()),
     ]);
-    (key, json!({ "metadata": metadata, "spec": spec }))
+    (key, Value::from_iter([("metadata", metadata), ("spec", spec)]))
 }
 
 /// The name of the pod of a member.

@@ -42,14 +42,15 @@ pub fn template(
             "nodeTaintsPolicy": "Honor",
             "labelSelector": { "matchLabels": labels::of_members(stack, cluster, pool) },
         }],
-        "containers": [container(cluster, pool, workload)],
-        "volumes": volumes(stack, cluster, workload),
     });
+    // What `json!` is given it copies, so that large parts are moved in.
+    spec["containers"] = vec![container(cluster, pool, workload)].into();
+    spec["volumes"] = volumes(stack, cluster, workload).into();
     if let Some(init) = init_container(cluster, pool, workload) {
-        spec["initContainers"] = json!([init]);
+        spec["initContainers"] = vec![init].into();
     }
     place(&mut spec, cluster, pool);
-    json!({ "metadata": metadata, "spec": spec })
+    Value::from_iter([("metadata", metadata), ("spec", spec)])
 }
 
 fn place(spec: &mut Value, cluster: &Cluster, pool: &Pool) {
@@ -154,7 +155,6 @@ fn container(cluster: &Cluster, pool: &Pool, workload: &Workload) -> Value {
         .map(|place| json!({ "name": CERTIFICATES, "mountPath": place, "readOnly": true }));
     let mut container = json!({
         "name": workload.container,
-        "env": env(cluster, workload),
         "ports": ports,
         "resources": resources(pool),
         "startupProbe": probe(&workload.startup),
@@ -163,6 +163,7 @@ fn container(cluster: &Cluster, pool: &Pool, workload: &Workload) -> Value {
         "securityContext": container_security(workload),
         "volumeMounts": claim_mounts.chain(scratch_mounts).chain(certificates).collect::<Vec<Value>>(),
     });
+    container["env"] = env(cluster, workload).into();
     if !workload.command.is_empty() {
         container["command"] = json!(workload.command);
     }

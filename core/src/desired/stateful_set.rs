@@ -40,7 +40,7 @@ pub fn object(
     if let Some(issue) = certificates::of_members(stack, observed, cluster, &key) {
         template["metadata"]["annotations"][ANNOTATION_CERTIFICATES] = json!(issue.to_string());
     }
-    let manifest = json!({
+    let mut manifest = json!({
         "apiVersion": Kind::StatefulSet.api_version(),
         "kind": Kind::StatefulSet.word(),
         "metadata": {
@@ -61,10 +61,10 @@ pub fn object(
                 "whenDeleted": "Retain", "whenScaled": "Retain",
             },
             "selector": { "matchLabels": labels::of_members(stack, cluster, pool) },
-            "template": template,
             "volumeClaimTemplates": claims(stack, cluster, pool),
         },
     });
+    manifest["spec"]["template"] = template;
     let volumes = pool.storage().map(|(content, storage)| {
         let beside = match content {
             Content::Data => "",

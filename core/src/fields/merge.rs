@@ -12,12 +12,14 @@ use super::{Asked, leaves, satisfies, value_at};
 /// it owned and sets no more are removed, everything else stays.
 pub fn applied(live: &Value, manifest: &Value, owned: &BTreeSet<String>) -> Value {
     let mut result = live.clone();
-    let asked = Asked::of(manifest);
-    let is_dropped = |name: &str| is_covered(owned, name) && !asked.touches(name);
-    let mut drops = false;
-    walk(live, None, &mut |field| drops = drops || is_dropped(field.name));
-    if drops {
-        take_out_dropped(&mut result, live, is_dropped);
+    if !owned.is_empty() {
+        let asked = Asked::of(manifest);
+        let is_dropped = |name: &str| is_covered(owned, name) && !asked.touches(name);
+        let mut drops = false;
+        walk(live, None, &mut |field| drops = drops || is_dropped(field.name));
+        if drops {
+            take_out_dropped(&mut result, live, is_dropped);
+        }
     }
     overlay(Place { field: None, in_containers: false }, &mut result, manifest);
     result

@@ -1,11 +1,12 @@
 //! The simulated API server: create, server-side apply, other tools' edits, delete.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::cluster::{Cluster, leaving, owned_by_setting, transfer, uid};
+use super::cluster::{Cluster, keeps_owners, leaving, owned_by_setting, transfer, uid};
 use super::defaults;
 use super::denial::Denial;
 use super::nodes;
@@ -56,18 +57,12 @@ pub(super) fn create(
         return Err(Denial::Stale(format!("{plural} \"{name}\" already exists")));
     }
     let mut value = sent(key, manifest)?;
-    let asked = value.clone();
+    let owned = if keeps_owners(key) { owned_by_setting(&value) } else { BTreeSet::new() };
     defaults::fill_in(key, &mut value);
     rules::check(key, &value)?;
     services::allocate(cluster, key, &mut value)?;
-    cluster.insert(key, value, manager);
-    if let Some(object) = cluster.objects.get_mut(key).map(Arc::make_mut) {
-        let managers = Arc::make_mut(&mut object.managers);
-        if key.kind != Kind::Pod {
-            managers.insert(manager.to_owned(), owned_by_setting(&asked));
-        }
-        managers.retain(|_, paths| !paths.is_empty());
-    }
+    let managers = (!owned.is_empty()).then(|| (manager.to_owned(), owned));
+    cluster.insert_owned(key, value, managers.into_iter().collect());
     Ok(())
 }
 
@@ -100,8 +95,7 @@ pub(super) fn update(
 ) -> Result<(), Denial> {
     let key = change.object;
     let live = cluster.objects.get(key).ok_or_else(|| gone(key))?;
-    let ours = live.managers.get(FIELD_MANAGER).cloned().unwrap_or_default();
-    if change.is_due(&live.value, &ours).map_err(Denial::Stale)? {
+    if change.is_due(&live.value, live.owned_by(FIELD_MANAGER)).map_err(Denial::Stale)? {
         return apply(cluster, key, change.uid, change.manifest, force);
     }
     Ok(())
@@ -134,13 +128,14 @@ pub(super) fn apply(
         others.any(|(_, paths)| is_covered(paths, path))
     };
     // Who owns an empty map does not own what others put into it.
-    let names = names(&live.value);
+    let names = LazyCell::new(|| names(&live.value));
     let is_filled = |path: &&String| inside(&names, path).any(|name| name != *path);
-    let owned = live.managers.get(FIELD_MANAGER).into_iter().flatten();
-    let owned = owned.filter(|path| !of_others(path) && !is_filled(path));
-    let owned: BTreeSet<String> = owned.cloned().collect();
-    new.value = Arc::new(merge::applied(&live.value, &manifest, &owned));
-    managers.insert(FIELD_MANAGER.to_owned(), owned_by_setting(&manifest));
+    let asked = owned_by_setting(&manifest);
+    let given_up = live.owned_by(FIELD_MANAGER).difference(&asked);
+    let given_up = given_up.filter(|path| !of_others(path) && !is_filled(path));
+    let given_up: BTreeSet<String> = given_up.cloned().collect();
+    new.value = Arc::new(merge::applied(&live.value, &manifest, &given_up));
+    managers.insert(FIELD_MANAGER.to_owned(), asked);
     managers.retain(|_, paths| !paths.is_empty());
     commit(cluster, key, &live, new)
 }
@@ -301,7 +296,7 @@ fn sent(key: &ObjectKey, manifest: &Value) -> Result<Value, Denial> {
 
 /// Fields a manifest would change that others own.
 fn conflicts(live: &LiveObject, manifest: &Value) -> Vec<(String, String)> {
-    let changes = otherwise(manifest, &live.value);
+    let changes = LazyCell::new(|| otherwise(manifest, &live.value));
     let touched = |path: &String| touches(&changes, path);
     let others = live.managers.iter().filter(|(manager, _)| *manager != FIELD_MANAGER);
     others
@@ -385,8 +380,7 @@ fn same_uid(key: &ObjectKey, live: &Value, wanted: &str) -> Result<(), Denial> {
 /// The names of the claims a pod uses.
 pub(super) fn claims_of(pod_key: &ObjectKey, pod: &Value) -> Vec<ObjectKey> {
     let names = list(pod, "/spec/volumes").iter();
-    let names =
-        names.filter_map(|volume| volume.pointer("/persistentVolumeClaim/claimName")?.as_str());
+    let names = names.filter_map(|volume| at(volume, "/persistentVolumeClaim/claimName").as_str());
     let namespace = pod_key.namespace.as_deref().unwrap_or_default();
     names.map(|name| ObjectKey::within(Kind::PersistentVolumeClaim, namespace, name)).collect()
 }

@@ -18,7 +18,7 @@ use crate::fields::path::touches;
 use crate::fields::walk::walk;
 use crate::fields::{hex, names};
 use crate::object::{ANNOTATION_RESTARTED, Kind, ObjectKey, at};
-use crate::observed::{EventNote, LiveObject};
+use crate::observed::{EventNote, LiveObject, Managers};
 
 /// Version of the saved state; a file with a higher one is refused.
 pub(super) const FORMAT: u32 = 1;
@@ -204,15 +204,19 @@ impl Cluster {
     }
 
     /// Puts a new object into the world as its manager made it.
-    pub(super) fn insert(&mut self, key: &ObjectKey, mut value: Value, manager: &str) {
-        let owned = if keeps_owners(key) { owned_by_setting(&value) } else { BTreeSet::new() };
+    pub(super) fn insert(&mut self, key: &ObjectKey, value: Value, manager: &str) {
+        let owned = owned_by_setting(&value);
+        self.insert_owned(key, value, [(manager.to_owned(), owned)].into());
+    }
+
+    /// Puts a new object into the world, with the owners of its fields.
+    pub(super) fn insert_owned(&mut self, key: &ObjectKey, mut value: Value, managers: Managers) {
         let uid = self.next_uid();
         put(&mut value, &["metadata", "uid"], json!(uid));
         put(&mut value, &["metadata", "creationTimestamp"], json!(self.timestamp()));
         if matches!(key.kind, Kind::StatefulSet | Kind::PodDisruptionBudget) {
             put(&mut value, &["metadata", "generation"], json!(1));
         }
-        let managers = BTreeMap::from([(manager.to_owned(), owned)]);
         self.replace(key, LiveObject::owned(value, managers));
     }
 
@@ -289,10 +293,10 @@ impl Cluster {
     }
 }
 
-/// Whether it is worth knowing who owns an object's fields: nobody applies pods, and they change
+/// Whether it is worth knowing who owns an object's fields: nobody applies pods or the lock, and they change
 /// more than all else together.
-fn keeps_owners(key: &ObjectKey) -> bool {
-    key.kind != Kind::Pod
+pub(super) fn keeps_owners(key: &ObjectKey) -> bool {
+    !matches!(key.kind, Kind::Pod | Kind::Lease)
 }
 
 /// Whether an object's deletion has begun.

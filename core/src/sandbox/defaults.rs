@@ -138,7 +138,7 @@ fn container(value: &mut Value) {
         fill(port, &["protocol"], json!("TCP"));
     }
     for variable in each_in(value, "/env") {
-        if variable.pointer("/valueFrom/fieldRef").is_some() {
+        if !at(variable, "/valueFrom/fieldRef").is_null() {
             fill(variable, &["valueFrom", "fieldRef", "apiVersion"], json!("v1"));
         }
     }

@@ -69,9 +69,8 @@ fn place(cluster: &mut Cluster, key: &ObjectKey, node: &str, bindings: Vec<Bindi
     volumes::bind_all(cluster, bindings, node);
     cluster.change("kube-scheduler", key, |pod| {
         put(pod, &["spec", "nodeName"], json!(node));
+        put(pod, &["status", "conditions"], json!([{ "type": "PodScheduled", "status": "True" }]));
     });
-    let scheduled = json!([{ "type": "PodScheduled", "status": "True" }]);
-    cluster.set_status(key, &["conditions"], scheduled);
 }
 
 /// `0/3 nodes are available: 1 …, 2 …. preemption: …`
