@@ -55,7 +55,7 @@ pub struct DesiredObject {
     pub summary: String,
     /// Whether it opens the database to the outside.
     pub exposes: bool,
-    /// Many rules ask for the same comparison.
+    /// Many rules ask for the same comparison. A manifest does not change once it was compared.
     departures: Memo<Vec<String>>,
 }
 

@@ -1,4 +1,4 @@
-//! Numbers as people read them: the one way both crates write them.
+//! Numbers as people read them: the one way all crates write them.
 
 /// A number with its thousands apart: `1,000,000`.
 pub fn grouped(number: u64) -> String {

@@ -14,7 +14,7 @@ use crate::plan::labels::Relabeling;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Action {
-    /// Make an object that is not there (POST: never an upsert).
+    /// Make an object that is not there; one that is there is never overwritten.
     Create {
         /// Its name.
         object: ObjectKey,

@@ -196,7 +196,8 @@ fn revived(
         let title = format!("restart {} {}, {what}", pool.title, key.name);
         let (action, until) = remake(&pool.set, (key, pod));
         let step = Step::said(action, title, why, before.clone(), STOP_SECONDS_MIN);
-        let step = Step { expects: vec![expect], until, risk: Risk::Restarts, ..step };
+        let expects = vec![expect, Expect::Present { object: pool.set.clone() }];
+        let step = Step { expects, until, risk: Risk::Restarts, ..step };
         plan.step(delete_id(key), step);
     }
     match broken {
