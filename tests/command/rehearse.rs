@@ -55,6 +55,22 @@ fn a_rehearsal_tells_what_a_run_would_be_like() {
 }
 
 #[test]
+fn a_repair_that_begins_with_a_voter_away_breaks_no_rule() {
+    let (folder, quickstart) = (folder(), stack("quickstart"));
+    let text = fs::read_to_string(&quickstart).expect("a stack");
+    let image = "[cluster.demo]\nimage = { tag = \"does-not-exist\" }";
+    fs::write(folder.path().join("bad.toml"), text.replace("[cluster.demo]", image))
+        .expect("written");
+    for (stack, ends_well) in [(quickstart.as_str(), true), ("bad.toml", false)] {
+        let applied = run(folder.path(), &["apply", stack, "--auto-approve"]);
+        assert_eq!(applied.status.success(), ends_well, "{}", err(&applied));
+    }
+    let repair = run(folder.path(), &["rehearse", &quickstart, "--quick"]);
+    assert_eq!(repair.status.code(), Some(0), "{}{}", out(&repair), err(&repair));
+    assert!(out(&repair).contains("demo-config-2"), "{}", out(&repair));
+}
+
+#[test]
 fn a_rehearsal_tries_every_fault_at_every_request() {
     let folder = folder();
     fs::write(folder.path().join("small.toml"), SMALL).expect("written");

@@ -212,7 +212,10 @@ fn tried(text: &mut String, forecast: &Forecast) {
             format!("{} request {request}{}", fault.words(), named(&failure.report, *request))
         };
         let faults: Vec<String> = failure.faults.iter().map(fault).collect();
-        say(text, &format!("If {}:", faults.join(" and ")), "", "  ");
+        match faults.is_empty() {
+            true => say(text, "Without any fault:", "", "  "),
+            false => say(text, &format!("If {}:", faults.join(" and ")), "", "  "),
+        }
         for line in &failure.report.wrong {
             say(text, &brief(line, WRONG_CHARS_MAX), "  ", "    ");
         }

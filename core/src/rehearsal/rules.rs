@@ -50,6 +50,8 @@ pub struct Rules {
     declared: BTreeSet<String>,
     /// Clusters in which a pool of their own votes, by the names they were made with: nobody stores before it is there.
     voting: BTreeSet<String>,
+    /// Clusters that had members which store before anything was done: no order is asked of those.
+    founded: BTreeSet<String>,
     /// Tiers whose claims must stay.
     keeping: BTreeSet<String>,
     /// Tiers whose directories are prepared.
@@ -127,6 +129,7 @@ impl Rules {
         rules.remember_foreign(cluster, |key| {
             !matches!(key.kind, Kind::Node | Kind::Pod | Kind::PersistentVolume)
         });
+        rules.note_founded(cluster);
         rules.after(cluster);
         rules
     }
@@ -227,9 +230,9 @@ impl Rules {
     /// Draws what is remembered and cannot be seen of the world, if nothing is wrong and an actor was never without the lock.
     pub(super) fn draw(&self, pen: &mut Pen, holder: &str, cluster: &Cluster) -> Option<()> {
         let was_late = self.late.keys().any(|(late, _)| late == holder);
-        let Self { let_go, shrunk, ending, at_once, .. } = self;
+        let Self { let_go, shrunk, ending, at_once, founded, .. } = self;
         (self.wrong.is_empty() && !was_late).then_some(())?;
-        pen.text(&format!("{let_go:?}{shrunk:?}{ending:?}{at_once:?}"));
+        pen.text(&format!("{let_go:?}{shrunk:?}{ending:?}{at_once:?}{founded:?}"));
         if !self.lenient {
             let anew = Self { replicas: BTreeMap::new(), full: BTreeMap::new(), ..self.clone() };
             let seen = anew.having_seen(cluster);

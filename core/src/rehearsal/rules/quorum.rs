@@ -55,6 +55,7 @@ impl Rules {
             |cluster: &String| there.contains(cluster.as_str()) || storing.contains(cluster);
         self.full.retain(|(cluster, _), _| lives(cluster));
         self.ending.retain(lives);
+        self.founded.retain(lives);
         for (place, asked) in &asked {
             let ready = ready.get(place).copied().unwrap_or(0);
             let full = self.full.get(place).copied();
@@ -87,11 +88,16 @@ impl Rules {
         self.at_once = self.at_once.iter().filter(|name| !is_back(name)).cloned().collect();
         for cluster in storing {
             let control = (cluster.clone(), "control".to_owned());
-            let votes = self.voting.contains(&cluster);
-            if votes && !self.full.contains_key(&control) && !self.ending.contains(&cluster) {
+            let is_to_wait = self.voting.contains(&cluster) && !self.founded.contains(&cluster);
+            if is_to_wait && !self.full.contains_key(&control) && !self.ending.contains(&cluster) {
                 self.say(format!("order: {cluster} stores before all that vote were ready"));
             }
         }
+    }
+
+    /// Notes which clusters store already. A repair may begin while one of their voters is away.
+    pub(super) fn note_founded(&mut self, cluster: &Cluster) {
+        self.founded = self.census(cluster).storing;
     }
 
     fn census(&self, cluster: &Cluster) -> Census {
