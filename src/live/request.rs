@@ -230,7 +230,7 @@ impl Link {
     /// Reads: nothing is lost by saying it again, so a break is not the end yet.
     pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, Trouble> {
         let call = Call::get(path.to_owned());
-        let ask = async || self.hear(&call).await?.judge_as();
+        let ask = async || self.hear(&call).await?.judge();
         for pause in READ_PAUSES {
             let begun = Instant::now();
             match ask().await {
@@ -315,11 +315,7 @@ impl Reply {
         }
     }
 
-    fn judge(&self) -> Result<Value, Trouble> {
-        self.judge_as()
-    }
-
-    fn judge_as<T: DeserializeOwned>(&self) -> Result<T, Trouble> {
+    fn judge<T: DeserializeOwned>(&self) -> Result<T, Trouble> {
         if !(200..300).contains(&self.code) {
             let body = serde_json::from_slice(&self.body).unwrap_or_default();
             return Err(Trouble::Failed(refusal(self.code, &body)));
@@ -473,9 +469,9 @@ mod tests {
 
     #[test]
     fn a_success_that_is_not_json_is_none() {
-        assert!(reply(200, None, "{\"a\":1}").judge().is_ok());
-        let trouble = reply(200, None, "<html>").judge().expect_err("not JSON");
+        assert!(reply(200, None, "{\"a\":1}").judge::<Value>().is_ok());
+        let trouble = reply(200, None, "<html>").judge::<Value>().expect_err("not JSON");
         assert!(trouble.leaves_doubt());
-        assert!(reply(404, None, "").judge().expect_err("absent").is_absence());
+        assert!(reply(404, None, "").judge::<Value>().expect_err("absent").is_absence());
     }
 }
