@@ -4,15 +4,21 @@ use db_engine::cluster::EngineKind;
 use serde_json::Value;
 
 use crate::live::errors::{self, Asked, Trouble};
-use crate::live::listing::live_object;
+use crate::live::listing::{Listed, live_object};
 use crate::live::ownership::{Keep, settled};
 use crate::live::{database, reasons, warning, write};
 use crate::object::{Kind, ObjectKey};
 use crate::observed::{EventNote, LiveObject};
 
-/// An object under its name, from what a GET answers or a list holds.
+/// An object under its name, from what a GET answers.
 pub fn object(kind: Kind, value: Value) -> (ObjectKey, LiveObject) {
     live_object(kind, value)
+}
+
+/// The same from the text of one item of a list or a watch, which is read another way; `None`: it is no object.
+pub fn item(kind: Kind, text: &[u8]) -> Option<(ObjectKey, LiveObject)> {
+    let items = vec![serde_json::from_slice(text).ok()?];
+    Listed { items, version: String::new() }.into_live(kind).pop()
 }
 
 /// The newest warnings, from the items of a list of events.

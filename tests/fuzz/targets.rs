@@ -326,9 +326,17 @@ fn manifest() -> &'static Value {
 
 /// What an API server answers: an object, a list of events, a refusal, a Secret.
 fn object(bytes: &[u8]) {
-    let Ok(value) = serde_json::from_slice::<Value>(bytes) else { return };
     let kind = Kind::ALL[bytes.len() % Kind::ALL.len()];
+    let listed = answers::item(kind, bytes);
+    let Ok(value) = serde_json::from_slice::<Value>(bytes) else { return };
     let (key, live) = answers::object(kind, value.clone());
+    if let Some((listed_key, listed)) = listed {
+        assert_eq!(
+            (&listed_key, &listed.value),
+            (&key, &live.value),
+            "a list shows what a GET does"
+        );
+    }
     let owned: BTreeSet<String> = live.managers.values().flatten().cloned().collect();
     let ours = manifest();
     assert_eq!(fields::departures(ours, ours, &BTreeSet::new()), Vec::<String>::new());
