@@ -1,8 +1,7 @@
 //! A database's own view of itself: its statements, sent to one of its members.
 //!
 //! Where the stack names no address, a port is forwarded through the API server as `kubectl port-forward` does, so that
-//! nothing has to be exposed and the kubeconfig is all that is needed. Each view is a new connection: a pod may be another
-//! by then.
+//! nothing has to be exposed and the kubeconfig is all that is needed.
 
 pub(super) mod login;
 mod secret;
@@ -13,6 +12,7 @@ mod http;
 mod tls;
 mod postgres;
 mod grpc;
+pub(super) mod idle;
 mod connections;
 mod session;
 #[cfg(test)]
@@ -35,6 +35,8 @@ use crate::live::request::Link;
 use crate::observed::{DatabaseScope, DatabaseView, Objects};
 use crate::world::Unseen;
 
+use connections::Connections;
+use idle::Idle;
 use login::{Logins, logins};
 use session::Session;
 use transport::{Transport, transports};
@@ -163,7 +165,14 @@ impl Asked<'_> {
         for transport in self.transports.iter().take(TRIES) {
             let answers = timeout(limit, self.answers(transport, statements)).await;
             let read = match answers.map_err(|_| late(limit)).flatten() {
-                Ok((mut session, answers, login)) => read(&mut session, answers, login).await,
+                Ok((mut session, answers, login)) => {
+                    let read = read(&mut session, answers, login).await;
+                    if let (Ok(_), Some(uid), Some(idle)) = (&read, transport.uid(), session.end())
+                    {
+                        self.link.idle.put(uid, idle);
+                    }
+                    read
+                }
                 Err(silence) => Err(silence),
             };
             match read {
@@ -181,13 +190,22 @@ impl Asked<'_> {
         transport: &'a Transport,
         statements: &[Statement],
     ) -> Result<(Session<'a>, Vec<Answer>, Login), Silence> {
-        let open = transport.open(self.link, self.scope).await?;
-        let mut session = Session::over(open, driver(self.scope.engine), self.logins);
-        let asked = async {
+        let (link, scope, engine) = (self.link, self.scope, driver(self.scope.engine));
+        let ask = async |session: &mut Session<'a>| {
             let login = session.introduce().await?;
             Ok((session.ask(statements).await?, login))
         };
-        match asked.await {
+        if let Some(Idle { http, forwards }) = transport.uid().and_then(|uid| link.idle.take(uid)) {
+            let open = transport.with_forwards(link, scope, forwards).await?;
+            let mut session = Session::with(Connections::resumed(open, http), engine, self.logins);
+            match ask(&mut session).await {
+                // A connection that was closed meanwhile says nothing about the member.
+                Err(Silence::Here(_)) => {}
+                others => return others.map(|(answers, login)| (session, answers, login)),
+            }
+        }
+        let mut session = Session::over(transport.open(link, scope).await?, engine, self.logins);
+        match ask(&mut session).await {
             Err(Silence::Here(why)) => Err(Silence::Here(session.reason().await.unwrap_or(why))),
             others => others.map(|(answers, login)| (session, answers, login)),
         }

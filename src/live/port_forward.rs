@@ -64,15 +64,11 @@ pub(super) async fn pods(
     is_fit: impl Fn(&Value) -> bool,
 ) -> Result<Vec<String>, Unseen> {
     let listed = list(link, wanted).await?;
-    Ok(names(listed.items.iter().map(|pod| &pod.value).filter(|pod| is_fit(pod))))
-}
-
-/// The names of pods, in order.
-pub(super) fn names<'a>(pods: impl Iterator<Item = &'a Value>) -> Vec<String> {
+    let pods = listed.items.iter().map(|pod| &pod.value).filter(|pod| is_fit(pod));
     let mut names: Vec<String> =
         pods.filter_map(|pod| pod["metadata"]["name"].as_str().map(str::to_owned)).collect();
     names.sort();
-    names
+    Ok(names)
 }
 
 /// Whether a pod is about to end.

@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::live::database::idle::IdleConnections;
 use crate::live::database::login::Remembered;
 use crate::live::errors::{Asked, Broken, Trouble, broken, refusal};
 use crate::live::retries::Retries;
@@ -45,6 +46,8 @@ pub(crate) struct Link {
     pub(crate) again: Arc<Retries>,
     /// As whom each database let in last.
     pub(crate) let_in: Arc<Remembered>,
+    /// Connections to members between two views of their databases.
+    pub(crate) idle: Arc<IdleConnections>,
     /// How much is told of what is said.
     pub(crate) trace: Trace,
     /// Whether the user may not list machines.
@@ -148,6 +151,7 @@ impl Link {
             server,
             again,
             let_in,
+            idle: Arc::default(),
             trace,
             bars_machines,
             denied,

@@ -11,7 +11,7 @@ use crate::{large, live, stage};
 
 const CLUSTERS: usize = 12;
 
-/// The requests of one run to the API server, but for forwarded ports and questions about rights: method and path.
+/// The requests of one run to the API server, but for questions about rights: method and path.
 #[derive(Debug)]
 struct Requests(Vec<String>);
 
@@ -29,7 +29,7 @@ impl Requests {
             let (before, path) = line.split_once(" https://127.0.0.1:6443/")?;
             Some(format!("{} /{path}", before.rsplit(' ').next()?))
         };
-        let counts = |it: &String| !it.contains("/portforward") && !it.contains("accessreviews");
+        let counts = |it: &String| !it.contains("accessreviews");
         Self(run.text.lines().filter_map(request).filter(counts).collect())
     }
 
@@ -74,11 +74,11 @@ fn requests_grow_with_what_changes_and_not_with_the_stack() {
 
     twin.stand_still();
     let unchanged = run(0, &["plan", "--detailed-exitcode"]);
-    let counts = (unchanged.with(&["limit=500"]), unchanged.with(&["GET "]), unchanged.0.len());
-    assert_eq!(counts, (7, 10, 10), "{unchanged:#?}");
+    let counts = ["limit=500", "/portforward", "GET ", ""].map(|part| unchanged.with(&[part]));
+    assert_eq!(counts, [7, CLUSTERS, 10 + CLUSTERS, 10 + CLUSTERS], "{unchanged:#?}");
 
     let planned = run(5, &["plan"]);
-    assert_eq!((planned.with(&["dryRun"]), planned.0.len()), (10, 20), "{planned:#?}");
+    assert_eq!((planned.with(&["dryRun"]), planned.0.len()), (10, 20 + CLUSTERS), "{planned:#?}");
 
     let applied = run(5, &["apply", "--auto-approve"]);
     let is_write = |it: &&String| {
@@ -86,6 +86,8 @@ fn requests_grow_with_what_changes_and_not_with_the_stack() {
             && !["GET ", "dryRun", "/leases", "/configmaps"].iter().any(|part| it.contains(part))
     };
     assert_eq!(applied.0.iter().filter(is_write).count(), 10, "{applied:#?}");
+    // Each database is asked five times. On a slow machine a port may be idle for too long, once.
+    assert!(applied.with(&["/portforward"]) <= 3 * CLUSTERS, "{applied:#?}");
     for untouched in ["/services/", "/persistentvolumeclaims/", "/statefulsets/c9-"] {
         assert_eq!(applied.with(&[untouched]), 0, "{untouched}: {applied:#?}");
     }

@@ -5,6 +5,7 @@ use db_engine::statement::{Answer, Mode};
 
 use super::grpc::GrpcConnection;
 use super::http::HttpConnection;
+use super::idle::Idle;
 use super::login::Credentials;
 use super::postgres::SqlConnection;
 use super::transport::Open;
@@ -22,6 +23,17 @@ impl<'a> Connections<'a> {
     /// None yet.
     pub(super) fn over(open: Open<'a>) -> Self {
         Self { http: None, sql: None, grpc: None, open }
+    }
+
+    /// One that was idle.
+    pub(super) fn resumed(open: Open<'a>, http: HttpConnection) -> Self {
+        Self { http: Some(http), ..Self::over(open) }
+    }
+
+    /// Closes all but a connection that may stay for the next view.
+    pub(super) fn into_idle(self) -> Option<Idle> {
+        let http = self.http.filter(|_| self.sql.is_none() && self.grpc.is_none())?;
+        Some(Idle { http, forwards: self.open.forwards })
     }
 
     /// Connects for a request, if that is still to be done.

@@ -5,6 +5,7 @@ use db_engine::statement::{Answer, Statement};
 
 use super::Silence;
 use super::connections::Connections;
+use super::idle::Idle;
 use super::login::{Credentials, Logins};
 use super::transport::Open;
 
@@ -27,8 +28,21 @@ pub(super) struct Session<'a, E: ?Sized = dyn Engine> {
 impl<'a, E: Spoken + ?Sized> Session<'a, E> {
     /// Speaks over an open way.
     pub(super) fn over(open: Open<'a>, engine: &'a E, logins: &'a Logins<'a>) -> Self {
-        let login = logins.declared();
-        Self { connections: Connections::over(open), engine, logins, login }
+        Self::with(Connections::over(open), engine, logins)
+    }
+
+    /// Speaks over connections, some of which may be there already.
+    pub(super) fn with(
+        connections: Connections<'a>,
+        engine: &'a E,
+        logins: &'a Logins<'a>,
+    ) -> Self {
+        Self { connections, engine, logins, login: logins.declared() }
+    }
+
+    /// Ends the session, and answers a connection that may stay for the next.
+    pub(super) fn end(self) -> Option<Idle> {
+        self.connections.into_idle()
     }
 
     /// Finds out which of the logins is let in: each is tried with something harmless, so that a member that cannot answer

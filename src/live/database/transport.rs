@@ -25,7 +25,7 @@ use crate::world::Unseen;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Transport {
     /// A port forwarded to this pod.
-    Pod(String),
+    Pod { name: String, uid: String },
     /// An address that leads to any of them.
     Url(String),
 }
@@ -60,10 +60,14 @@ pub(super) struct Open<'a> {
     tls: Option<Tls>,
     /// Ways that nobody speaks over yet.
     unused: Vec<Box<dyn Stream>>,
-    forwards: Vec<(Portforwarder, u16)>,
+    pub(super) forwards: Forwards,
     /// How one more is opened.
     member: Option<(&'a Transport, &'a Link, &'a DatabaseScope)>,
 }
+
+/// Ports that are forwarded until this is dropped.
+#[derive(Default)]
+pub(super) struct Forwards(Vec<(Portforwarder, u16)>);
 
 /// The ways that may be tried, in order. Where no member is ready there is none.
 pub(super) async fn transports(
@@ -84,10 +88,17 @@ pub(super) fn among(scope: &DatabaseScope, objects: &Objects) -> Vec<Transport> 
 fn through<'a>(scope: &DatabaseScope, pods: impl Iterator<Item = &'a Value>) -> Vec<Transport> {
     let answers_early = driver(scope.engine).answers_before_ready();
     let is_up = |pod: &Value| is_ready(pod) || answers_early && !is_leaving(pod);
-    let pods = port_forward::names(pods.filter(|pod| is_up(pod) && scope.answers(pod)));
+    let transport = |pod: &Value| {
+        let name = pod["metadata"]["name"].as_str()?.to_owned();
+        let uid = pod["metadata"]["uid"].as_str().unwrap_or(&name).to_owned();
+        Some(Transport::Pod { name, uid })
+    };
+    let pods = pods.filter(|pod| is_up(pod) && scope.answers(pod));
+    let mut pods: Vec<Transport> = pods.filter_map(transport).collect();
+    pods.sort_by(|one, other| one.name().cmp(other.name()));
     match &scope.url {
         Some(url) if !pods.is_empty() => vec![Transport::Url(url.clone())],
-        _ => pods.into_iter().map(Transport::Pod).collect(),
+        _ => pods,
     }
 }
 
@@ -95,7 +106,15 @@ impl Transport {
     /// How it is called in messages.
     pub(super) fn name(&self) -> &str {
         match self {
-            Self::Pod(name) | Self::Url(name) => name,
+            Self::Pod { name, .. } | Self::Url(name) => name,
+        }
+    }
+
+    /// The uid of its pod. An address may lead to another pod each time.
+    pub(super) fn uid(&self) -> Option<&str> {
+        match self {
+            Self::Pod { uid, .. } => Some(uid),
+            Self::Url(_) => None,
         }
     }
 
@@ -105,17 +124,26 @@ impl Transport {
         link: &'a Link,
         scope: &'a DatabaseScope,
     ) -> Result<Open<'a>, Silence> {
+        let mut open = self.with_forwards(link, scope, Forwards::default()).await?;
+        let stream = open.one_more().await?;
+        open.unused.push(stream);
+        Ok(open)
+    }
+
+    /// The member, with ports that were forwarded to it before.
+    pub(super) async fn with_forwards<'a>(
+        &'a self,
+        link: &'a Link,
+        scope: &'a DatabaseScope,
+        forwards: Forwards,
+    ) -> Result<Open<'a>, Silence> {
         let (origin, address) = match self {
-            Self::Pod(pod) => (local(), format!("http://{pod}:{}", scope.port)),
+            Self::Pod { name, .. } => (local(), format!("http://{name}:{}", scope.port)),
             Self::Url(url) => (origin(&parsed(url)?), url.trim_end_matches('/').to_owned()),
         };
         let told = Told { trace: link.trace, address };
         let (tls, member) = (Tls::of(link, scope).await?, Some((self, link, scope)));
-        let (unused, forwards) = (Vec::new(), Vec::new());
-        let mut open = Open { origin, told, tls, unused, forwards, member };
-        let stream = open.one_more().await?;
-        open.unused.push(stream);
-        Ok(open)
+        Ok(Open { origin, told, tls, unused: Vec::new(), forwards, member })
     }
 }
 
@@ -132,11 +160,11 @@ impl Open<'_> {
 
     async fn one_more(&mut self) -> Result<Box<dyn Stream>, Silence> {
         match self.member.ok_or_else(|| "it is in use".to_owned())? {
-            (Transport::Pod(pod), link, scope) => {
-                let mut forward = forwarded(link, (&scope.namespace, pod), scope.port).await?;
+            (Transport::Pod { name, .. }, link, scope) => {
+                let mut forward = forwarded(link, (&scope.namespace, name), scope.port).await?;
                 let stream = forward.take_stream(scope.port);
                 let stream = stream.ok_or_else(|| "the port was not forwarded".to_owned())?;
-                self.forwards.push((forward, scope.port));
+                self.forwards.0.push((forward, scope.port));
                 Ok(Box::new(TokioIo::new(stream)))
             }
             (Transport::Url(url), ..) => Ok(connected(parsed(url)?).await?),
@@ -146,8 +174,8 @@ impl Open<'_> {
     /// Runs a command in the member's own pod.
     pub(super) async fn run(&self, command: &Command) -> Result<Printed, String> {
         match self.member {
-            Some((Transport::Pod(pod), link, scope)) => {
-                exec::run(link, (&scope.namespace, pod), command).await
+            Some((Transport::Pod { name, .. }, link, scope)) => {
+                exec::run(link, (&scope.namespace, name), command).await
             }
             _ => Err("it is a command for a pod, and this is none".to_owned()),
         }
@@ -160,12 +188,19 @@ impl Open<'_> {
         let mut unused: Vec<Box<dyn Stream>> = streams.into_iter().map(boxed).collect();
         unused.reverse();
         let told = Told::default();
-        Self { origin: local(), told, tls: None, unused, forwards: Vec::new(), member: None }
+        Self {
+            origin: local(),
+            told,
+            tls: None,
+            unused,
+            forwards: Forwards::default(),
+            member: None,
+        }
     }
 
     /// Why one broke, if the node said so.
     pub(super) async fn reason(mut self) -> Option<String> {
-        for (forward, port) in self.forwards.iter_mut().rev() {
+        for (forward, port) in self.forwards.0.iter_mut().rev() {
             let said = port_forward::reason(forward, *port).await;
             if said.is_some() {
                 return said;
@@ -175,9 +210,9 @@ impl Open<'_> {
     }
 }
 
-impl Drop for Open<'_> {
+impl Drop for Forwards {
     fn drop(&mut self) {
-        self.forwards.iter().for_each(|(forward, _)| forward.abort());
+        self.0.iter().for_each(|(forward, _)| forward.abort());
     }
 }
 
