@@ -319,3 +319,18 @@ proptest! {
         prop_assert_eq!(touches(&fields, &path), each);
     }
 }
+
+#[test]
+fn variables_meet_their_counterparts_in_lists_of_any_order_and_length() {
+    for count in [3, 20_000] {
+        let variable = |number: usize| json!({ "name": format!("V{number}"), "value": number });
+        let ours = json!({ "env": (0..count).map(variable).collect::<Vec<_>>() });
+        let theirs = json!({ "env": (1..=count).rev().map(variable).collect::<Vec<_>>() });
+        let mut alone = Vec::new();
+        walk(&ours, Some(&theirs), &mut |field| match field.beside {
+            Some(beside) => assert_eq!(beside, field.value, "{}", field.name),
+            None => alone.push(field.name.to_owned()),
+        });
+        assert_eq!(alone, [".env[name=V0].name", ".env[name=V0].value"]);
+    }
+}

@@ -1,6 +1,8 @@
 //! Visiting an object's fields one by one, each with its name and with what another object has in its
 //! place, without building any of it up: worlds and plans ask for this more often than for anything.
 
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde_json::Value;
@@ -54,8 +56,9 @@ impl Walk<'_> {
             }
             (Value::Array(list), Shape::Keyed(keys)) => {
                 let others = beside.and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+                let others = KeyedList { keys, elements: others, by_name: OnceCell::new() };
                 for (index, child) in in_order(keys, list) {
-                    let beside = counterpart(keys, (index, child), others);
+                    let beside = others.counterpart(index, child);
                     let end = self.name.len();
                     push_keyed(&mut self.name, keys, child);
                     self.go(
@@ -86,15 +89,42 @@ impl Walk<'_> {
     }
 }
 
-/// The element of another list that has the same keys. Mostly it stands at the same place, and a pod's variables are too many to
-/// pass all for each.
-fn counterpart<'a>(
-    keys: &[&str],
-    (place, element): (usize, &Value),
-    others: &'a [Value],
-) -> Option<&'a Value> {
-    let (before, from_place) = others.split_at(place.min(others.len()));
-    from_place.iter().chain(before).find(|other| is_same_element(keys, other, element))
+/// Elements up to which a list is searched one by one.
+const SHORT_LIST: usize = 32;
+
+/// The list of the other object.
+struct KeyedList<'a, 'k> {
+    keys: &'k [&'k str],
+    elements: &'a [Value],
+    /// Made once a long list turns out to have another order.
+    by_name: OnceCell<BTreeMap<String, &'a Value>>,
+}
+
+impl<'a> KeyedList<'a, '_> {
+    /// The element with the same keys: the one at the same place, else the first.
+    fn counterpart(&self, place: usize, element: &Value) -> Option<&'a Value> {
+        let is_same = |other: &&Value| is_same_element(self.keys, other, element);
+        if let Some(found) = self.elements.get(place).filter(is_same) {
+            return Some(found);
+        }
+        if self.elements.len() <= SHORT_LIST {
+            return self.elements.iter().find(is_same);
+        }
+        let by_name = self.by_name.get_or_init(|| {
+            let mut by_name = BTreeMap::new();
+            for other in self.elements {
+                by_name.entry(self.name_of(other)).or_insert(other);
+            }
+            by_name
+        });
+        by_name.get(&self.name_of(element)).copied().filter(is_same)
+    }
+
+    fn name_of(&self, element: &Value) -> String {
+        let mut name = String::new();
+        push_keyed(&mut name, self.keys, element);
+        name
+    }
 }
 
 /// The elements of a list with their places, in the order of their keys.
