@@ -202,6 +202,7 @@ fn what_seeds_have_found_stays_mended() {
         ("iotdb-nvme: replace", vec![(4, AnotherDatabase), (8, Autoscaled), (11, LockDeleted)]),
         ("iotdb-cloud: create", vec![(4, Rival), (17, LockDeleted)]),
         ("iotdb-cloud: rename", vec![(6, Late), (8, LockDeleted)]),
+        ("iotdb-local: restart", vec![(15, SetOrphaned), (16, Late)]),
         ("kaiwudb: restart", vec![(0, AnotherDatabase)]),
         ("iotdb-cloud: upgrade", vec![(0, FieldEdited), (1, AnotherDatabase), (11, Paused)]),
     ];

@@ -375,15 +375,15 @@ impl Rules {
                 let world = actor.known.unwrap_or(cluster);
                 // Nobody would bring it back, and nobody counts on it.
                 let has_left = is_left_alone(live) && is_no_member(world, object, live);
+                // A restart that was held up cannot be called back when somebody deletes the set meanwhile.
+                let is_restart =
+                    restarts_by_hand(world, object) || actor.late && is_left_alone(live);
                 if self.parts_with_its_set(cluster, object, live) {
                     self.at_once.insert(label(live, LABEL_CLUSTER).to_owned());
                 }
                 if actor.may_end && is_left_alone(live) {
                     self.ending.insert(label(live, LABEL_CLUSTER).to_owned());
-                } else if known.is_some_and(is_ready)
-                    && !has_left
-                    && !restarts_by_hand(world, object)
-                {
+                } else if known.is_some_and(is_ready) && !has_left && !is_restart {
                     self.say(format!("rule 4: {object} is deleted while it is ready"));
                 }
             }
