@@ -10,7 +10,7 @@ use db_engine::engine::Counted;
 
 use super::fault::Fault;
 use super::matrix::Operation;
-use super::sample;
+use super::sample::{self, Extent};
 use super::soak::{self, Failure, Place, Tally};
 use super::traces::Traces;
 use crate::object::{Kind, Labels};
@@ -142,8 +142,10 @@ pub async fn rehearse_with_progress(
     let base = Cluster::copied(seen, &play.plan.databases);
     let name = "rehearsal".to_owned();
     let (stack, consents) = (play.stack.clone(), play.consents.to_vec());
-    let is_sample = !play.is_exhaustive && sample::is_due(play.stack, play.plan);
-    let operation = Operation::sized(name, base, stack, play.purpose, consents, is_sample).await;
+    let extent =
+        if play.is_exhaustive { Extent::Exhaustive } else { Extent::of(&stack, play.plan) };
+    let is_sample = extent != Extent::Exhaustive;
+    let operation = Operation::sized(name, base, stack, play.purpose, consents, extent).await;
     let straight = &operation.straight;
     let steps = steps_of(play.plan, &straight.actions);
     if let Some(other) = differing(play.plan, &straight.actions) {
@@ -157,7 +159,7 @@ pub async fn rehearse_with_progress(
     };
     let mut actions: Vec<_> = steps.into_iter().zip(&straight.actions).collect();
     if is_sample {
-        let chosen = sample::crashes(&straight.actions);
+        let chosen = sample::crashes(&straight.actions, sample::members(play.stack));
         actions.retain(|(_, (effect, _))| chosen.contains(effect));
     }
     let (through, all) = (AtomicUsize::new(0), actions.len() + places.len());

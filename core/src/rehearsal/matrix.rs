@@ -7,6 +7,7 @@ use db_engine::cluster::{Role, version_numbers};
 
 use super::fault::Fault;
 use super::recording::Recording;
+use super::sample::Extent;
 use super::trial::{self, Executor, Ours, Report, Trial};
 use crate::object::{Kind, ObjectKey};
 use crate::plan::Purpose;
@@ -27,8 +28,10 @@ pub struct Operation {
     pub purpose: Purpose,
     /// Addresses the user consents to.
     pub consents: Vec<String>,
-    /// The way it goes without a fault; `None`: it is large.
+    /// The way it goes without a fault; `None`: it has too many steps to keep.
     way: Option<Recording>,
+    /// See [`Trial::is_large`].
+    is_large: bool,
     /// The same without a fault: how many effects, and what is there in the end.
     pub straight: Report,
 }
@@ -130,19 +133,19 @@ impl Operation {
         purpose: Purpose,
         consents: Vec<String>,
     ) -> Self {
-        Self::sized(name, base, stack, purpose, consents, false).await
+        Self::sized(name, base, stack, purpose, consents, Extent::Exhaustive).await
     }
 
-    /// The same. Of a large one no recording is kept: that pays only where trials are many.
+    /// The same, for trials of this extent.
     pub(super) async fn sized(
         name: String,
         base: Cluster,
         stack: Stack,
         purpose: Purpose,
         consents: Vec<String>,
-        is_large: bool,
+        extent: Extent,
     ) -> Self {
-        let faults = BTreeMap::new();
+        let (faults, is_large) = (BTreeMap::new(), extent != Extent::Exhaustive);
         let trial = Trial {
             stack: &stack,
             purpose,
@@ -152,14 +155,14 @@ impl Operation {
             is_brief: false,
             is_large,
         };
-        let (straight, way) = match is_large {
-            true => (trial::run(&base, &trial, &Ours).await, None),
-            false => {
+        let (straight, way) = match extent {
+            Extent::SeparateSample => (trial::run(&base, &trial, &Ours).await, None),
+            Extent::Exhaustive | Extent::SharedSample => {
                 let (straight, way) = trial::run_and_keep(&base, &trial).await;
                 (straight, Some(way))
             }
         };
-        Self { name, base, stack, purpose, consents, way, straight }
+        Self { name, base, stack, purpose, consents, way, is_large, straight }
     }
 
     /// Tries it with faults. What is left in the end must be what is left without them, unless
@@ -194,7 +197,7 @@ impl Operation {
             faults,
             way,
             is_brief,
-            is_large: self.way.is_none(),
+            is_large: self.is_large,
         };
         let mut report = trial::run(&self.base, &trial, executor).await;
         if !interfered && report.left != self.straight.left {

@@ -12,27 +12,50 @@ use crate::stack::Stack;
 const WORK_MAX: usize = 4_000;
 /// Crashes that are tried of a large plan.
 const CRASHES: usize = 16;
-/// Actions of a run above which one crash of each kind has to do: each takes as long as the whole run.
-const ACTIONS_MAX: usize = 1_000;
+/// Actions of a run, or members of a stack, above which one crash of each kind has to do: each may take as long as the whole run.
+const ACTIONS_OR_MEMBERS_MAX: usize = 1_000;
+/// Steps up to which trials share the work that they have in common. To find that takes a look at all objects at each step.
+const SHARING_STEPS_MAX: usize = 100;
 /// At how many requests of a large plan each kind of fault is tried.
 const PLACES_A_FAULT: usize = 4;
 
-/// Whether only a sample is tried of a plan.
-pub(super) fn is_due(stack: &Stack, plan: &Plan) -> bool {
+/// How much is tried of a plan, and how.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// Every trial.
+    Exhaustive,
+    /// A sample of a plan with few steps for many members. Its trials share work, as exhaustive ones do.
+    SharedSample,
+    /// A sample of a plan with many steps. Each trial runs by itself.
+    SeparateSample,
+}
+
+impl Extent {
+    /// What the size of a plan allows.
+    pub(super) fn of(stack: &Stack, plan: &Plan) -> Self {
+        match plan.steps.len() {
+            steps if steps.saturating_mul(members(stack)) <= WORK_MAX => Self::Exhaustive,
+            ..=SHARING_STEPS_MAX => Self::SharedSample,
+            _ => Self::SeparateSample,
+        }
+    }
+}
+
+/// The members of all clusters.
+pub(super) fn members(stack: &Stack) -> usize {
     let pools = stack.clusters.values().flat_map(|cluster| cluster.pools.values());
-    let members: usize = pools.map(|pool| pool.nodes as usize).sum();
-    plan.steps.len() > CRASHES && plan.steps.len().saturating_mul(members) > WORK_MAX
+    pools.map(|pool| pool.nodes as usize).sum()
 }
 
 /// The actions to crash after, by their requests: the middle one of each kind, then others from all over the run.
-pub(super) fn crashes(actions: &[(usize, String)]) -> BTreeSet<usize> {
+pub(super) fn crashes(actions: &[(usize, String)], members: usize) -> BTreeSet<usize> {
     let mut by_kind: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (request, action) in actions {
         by_kind.entry(kind(action)).or_default().push(*request);
     }
     let middles = by_kind.values().map(|requests| requests[requests.len() / 2]);
     let mut chosen: BTreeSet<usize> = middles.take(CRASHES).collect();
-    if actions.len() <= ACTIONS_MAX {
+    if actions.len().max(members) <= ACTIONS_OR_MEMBERS_MAX {
         let more = spread(CRASHES - chosen.len(), actions.len());
         chosen.extend(more.filter_map(|place| Some(actions.get(place)?.0)));
     }
@@ -62,11 +85,12 @@ mod tests {
 
     #[test]
     fn the_longest_runs_crash_once_after_each_kind_of_action() {
-        let tried = |count: usize| {
+        let tried = |count: usize, members| {
             let action = |at: usize| (at, format!("create {}/{at}", ["Service", "Job"][at % 2]));
-            crashes(&(0..count).map(action).collect::<Vec<_>>())
+            crashes(&(0..count).map(action).collect::<Vec<_>>(), members)
         };
-        assert_eq!(tried(ACTIONS_MAX).len(), CRASHES);
-        assert_eq!(tried(2_000), [1_000, 1_001].into());
+        assert_eq!(tried(1_000, 1_000).len(), CRASHES);
+        assert_eq!(tried(2_000, 3), [1_000, 1_001].into());
+        assert_eq!(tried(20, 1_001), [10, 11].into());
     }
 }

@@ -110,7 +110,8 @@ pub async fn run(base: &Cluster, trial: &Trial<'_>, executor: &impl Executor) ->
 /// Tries it without a fault, and keeps the way it goes.
 pub async fn run_and_keep(base: &Cluster, trial: &Trial<'_>) -> (Report, Recording) {
     let memory = Arc::<Memory>::default();
-    let scene = Scene::new(base, trial.stack).recording().meeting(memory.clone(), &trial.faults);
+    let scene = Scene { is_large: trial.is_large, ..Scene::new(base, trial.stack) };
+    let scene = scene.recording().meeting(memory.clone(), &trial.faults);
     let report = run_in(&scene, base, trial, &Ours).await;
     let mut way = scene.way.take().unwrap_or_default();
     (way.end, way.memory) = (Some(report.clone()), memory);

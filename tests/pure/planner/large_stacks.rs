@@ -193,6 +193,13 @@ fn a_large_plan_is_rehearsed_by_a_sample_with_each_kind_of_action() {
 }
 
 #[test]
+fn a_short_plan_for_many_members_is_rehearsed_by_a_sample_too() {
+    let (world, stack) = Counting::of(1, 400);
+    assert!(plan(&world, &stack).steps.len() < 16);
+    assert!(rehearsed(&world, &stack).is_sample);
+}
+
+#[test]
 fn clusters_that_restart_side_by_side_break_no_rule() {
     let text = stacks::clusters(2, &[3], 0).replace("nodes = 1", "nodes = 3");
     let text = text.replace("schema_replication = 1, data_replication = 1", "");
