@@ -91,13 +91,17 @@ const CONTROLLERS: [Controller; CONTROLLERS_COUNT] = [
     },
     Controller { wakes: Wakes::Always, run: nodes::run },
     Controller {
+        wakes: Wakes::ByChangeOrTrouble(&[Kind::PersistentVolume, Kind::PersistentVolumeClaim]),
+        run: volumes::settle_volumes,
+    },
+    Controller {
         wakes: Wakes::ByChangeOrTrouble(&[
             Kind::StorageClass,
             Kind::PersistentVolume,
             Kind::PersistentVolumeClaim,
             Kind::Pod,
         ]),
-        run: volumes::run,
+        run: volumes::settle_claims,
     },
     Controller { wakes: Wakes::ByChange(&[Kind::Service]), run: services::run },
     Controller {

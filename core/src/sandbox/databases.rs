@@ -30,7 +30,7 @@ use crate::plan::identity::{self, Members};
 fn runs(pod: &Value) -> Option<(ProcessKind, &Value)> {
     list(pod, "/spec/containers").iter().find_map(|container| {
         let names: Vec<&str> =
-            list(container, "/env").iter().map(|one| text(one, "/name")).collect();
+            list(container, "/env").iter().filter_map(|one| one["name"].as_str()).collect();
         let has = |name: &str| names.contains(&name);
         Some((ProcessKind::told_by(has)?, container))
     })
@@ -39,12 +39,12 @@ fn runs(pod: &Value) -> Option<(ProcessKind, &Value)> {
 /// The variables of a container in a pod, in their order.
 fn variables<'a>(pod: &'a Value, container: &'a Value) -> impl Iterator<Item = (&'a str, &'a str)> {
     list(container, "/env").iter().map(|variable| {
-        let value = match text(variable, "/valueFrom/fieldRef/fieldPath") {
+        let of_the_pod = || match text(variable, "/valueFrom/fieldRef/fieldPath") {
             "metadata.name" => text(pod, "/metadata/name"),
             "metadata.namespace" => text(pod, "/metadata/namespace"),
-            _ => text(variable, "/value"),
+            _ => "",
         };
-        (text(variable, "/name"), value)
+        (text(variable, "/name"), variable["value"].as_str().unwrap_or_else(of_the_pod))
     })
 }
 

@@ -4,7 +4,7 @@
 use crate::object::Kind;
 
 /// How many controllers there are.
-pub(super) const CONTROLLERS_COUNT: usize = 13;
+pub(super) const CONTROLLERS_COUNT: usize = 14;
 
 /// What changed when, and who was idle when, both as revisions of the world.
 #[derive(Clone, Copy, Debug, Default)]
@@ -13,6 +13,8 @@ pub(super) struct Idleness {
     idle: [Option<u64>; CONTROLLERS_COUNT],
     /// When all pods were last seen ready or ended, and none leaving.
     pods_rest: Option<u64>,
+    /// When no pod was due for its next stage, and when the first one will be, on the virtual clock.
+    pods_wait: Option<(u64, u64)>,
     /// Since when nothing has changed but who holds a lock, on the virtual clock.
     quiet_since_ms: Option<u64>,
 }
@@ -60,8 +62,26 @@ impl Idleness {
         self.pods_rest.is_some_and(|since| self.last_change(&[Kind::Pod]) <= since)
     }
 
+    /// No pod is due for its next stage before this time.
+    pub(super) fn note_pods_wait(&mut self, revision: u64, until_ms: u64) {
+        self.pods_wait = Some((revision, until_ms));
+    }
+
+    /// Whether no pod is due for its next stage yet, and none has changed.
+    pub(super) fn do_pods_wait(&self, now_ms: u64) -> bool {
+        let holds =
+            |(since, until_ms)| now_ms < until_ms && self.last_change(&[Kind::Pod]) <= since;
+        self.pods_wait.is_some_and(holds)
+    }
+
+    /// A pod has entered another stage, which its status may not show.
+    pub(super) fn note_stage(&mut self) {
+        self.pods_wait = None;
+    }
+
     /// Everyone has to look again.
     pub(super) fn wake_all(&mut self) {
+        self.pods_wait = None;
         self.idle = Default::default();
         self.quiet_since_ms = None;
     }

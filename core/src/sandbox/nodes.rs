@@ -67,7 +67,7 @@ pub(super) fn pass_time(cluster: &mut Cluster) {
 
 /// One pass of every node over its pods.
 pub(super) fn run(cluster: &mut Cluster) {
-    if cluster.idleness.do_pods_rest() {
+    if cluster.idleness.do_pods_rest() || cluster.idleness.do_pods_wait(cluster.clock_ms) {
         return;
     }
     let is_busy = |key: &ObjectKey, pod: &Value| {
@@ -78,18 +78,47 @@ pub(super) fn run(cluster: &mut Cluster) {
     if busy.is_empty() {
         cluster.idleness.note_pods_rest(cluster.revision);
     }
+    let mut first_due_ms = u64::MAX;
     for key in busy {
         let Some(held) = cluster.shared(&key) else { continue };
         let pod = &held.value;
-        if cluster.trouble.is_away(text(pod, "/spec/nodeName"), cluster.clock_ms) {
+        let due_ms = due_ms(cluster.pods.get(&key), pod);
+        first_due_ms = first_due_ms.min(due_ms);
+        if cluster.clock_ms < due_ms
+            || cluster.trouble.is_away(text(pod, "/spec/nodeName"), cluster.clock_ms)
+        {
             continue;
         }
-        if leaving(pod) {
-            stop(cluster, &key, pod);
-        } else if !text(pod, "/spec/nodeName").is_empty() {
-            advance(cluster, &key, pod);
+        match leaving(pod) {
+            true => stop(cluster, &key, pod),
+            false => advance(cluster, &key, pod),
         }
     }
+    cluster.idleness.note_pods_wait(cluster.revision, first_due_ms);
+}
+
+/// From when on its node has something to do for a pod, on the virtual clock.
+fn due_ms(life: Option<&PodLife>, pod: &Value) -> u64 {
+    let is_leaving = leaving(pod);
+    let Some(life) = life else {
+        let has_no_node = text(pod, "/spec/nodeName").is_empty();
+        return if has_no_node && !is_leaving { u64::MAX } else { 0 };
+    };
+    let takes_ms = match life.stage {
+        Stage::Stopping => STOP_MS,
+        _ if is_leaving => 0,
+        Stage::Pulling => PULL_MS,
+        Stage::PullFailed => BACK_OFF_MS,
+        Stage::Preparing => prepare_ms(pod),
+        Stage::Starting => databases::start_ms(pod).unwrap_or(PLAIN_START_MS),
+        Stage::Ready | Stage::Ended => u64::MAX,
+    };
+    life.since_ms.saturating_add(takes_ms)
+}
+
+fn set_stage(cluster: &mut Cluster, key: &ObjectKey, stage: Stage) {
+    cluster.pods.insert(key.clone(), PodLife { stage, since_ms: cluster.clock_ms });
+    cluster.idleness.note_stage();
 }
 
 /// Machines that were away until now say again that they are ready.
@@ -139,7 +168,7 @@ pub(super) fn forget_pods_of_machines_that_are_gone(cluster: &mut Cluster) {
     }
 }
 
-/// Brings a pod to its next stage when its time has come.
+/// Brings a pod that is due to its next stage.
 fn advance(cluster: &mut Cluster, key: &ObjectKey, pod: &Value) {
     let now = cluster.clock_ms;
     let Some(life) = cluster.pods.get(key).copied() else {
@@ -157,31 +186,25 @@ fn advance(cluster: &mut Cluster, key: &ObjectKey, pod: &Value) {
     if cluster.trouble.keeps_down(key, pod, now) {
         return;
     }
-    let for_ms = now.saturating_sub(life.since_ms);
     match life.stage {
-        Stage::Pulling if for_ms >= PULL_MS => pulled(cluster, key, pod),
-        Stage::PullFailed if for_ms >= BACK_OFF_MS => {
+        Stage::Pulling => pulled(cluster, key, pod),
+        Stage::PullFailed => {
             if let Some(image) = unavailable_image(pod) {
                 let why = format!("Back-off pulling image \"{image}\"");
                 report(cluster, key, Stage::PullFailed, Some(("ImagePullBackOff", &why)));
                 cluster.warn(key, "Failed", "Error: ImagePullBackOff");
             }
         }
-        Stage::Preparing if for_ms >= prepare_ms(pod) => {
+        Stage::Preparing => {
             enter(cluster, key, Stage::Starting);
             directories::written(cluster, key, pod);
             databases::started(cluster, key, pod);
         }
-        Stage::Starting => {
-            let takes = databases::start_ms(pod).unwrap_or(PLAIN_START_MS);
-            if jobs::is_of_one(pod) && for_ms >= takes {
-                end(cluster, key, pod);
-            } else if for_ms >= takes && databases::answers(cluster, key, pod) {
-                enter(cluster, key, Stage::Ready);
-            } else if for_ms >= takes {
-                passes_startup(cluster, key);
-            }
+        Stage::Starting if jobs::is_of_one(pod) => end(cluster, key, pod),
+        Stage::Starting if databases::answers(cluster, key, pod) => {
+            enter(cluster, key, Stage::Ready)
         }
+        Stage::Starting => passes_startup(cluster, key),
         _ => {}
     }
 }
@@ -192,8 +215,7 @@ pub(super) fn crashed(cluster: &mut Cluster, key: &ObjectKey) -> bool {
     if !matches!(running, Some(Stage::Starting | Stage::Ready)) {
         return false;
     }
-    let since_ms = cluster.clock_ms;
-    cluster.pods.insert(key.clone(), PodLife { stage: Stage::Preparing, since_ms });
+    set_stage(cluster, key, Stage::Preparing);
     let why = ("CrashLoopBackOff", "back-off restarting failed container");
     report(cluster, key, Stage::Preparing, Some(why));
     cluster.warn(key, "BackOff", "Back-off restarting failed container");
@@ -271,17 +293,14 @@ fn stop(cluster: &mut Cluster, key: &ObjectKey, pod: &Value) {
     match cluster.pods.get(key).copied() {
         // It never came to a node, or has ended: nothing has to be stopped.
         None | Some(PodLife { stage: Stage::Ended, .. }) => cluster.remove(key),
-        Some(PodLife { stage: Stage::Stopping, since_ms }) if now >= since_ms + STOP_MS => {
+        Some(PodLife { stage: Stage::Stopping, since_ms }) => {
             databases::ended(cluster, key, pod);
             if now >= since_ms + STAY_MS || !databases::stays(cluster, key, pod) {
                 databases::unnamed(cluster, key, pod);
                 cluster.remove(key);
             }
         }
-        Some(PodLife { stage: Stage::Stopping, .. }) => {}
-        Some(_) => {
-            cluster.pods.insert(key.clone(), PodLife { stage: Stage::Stopping, since_ms: now });
-        }
+        Some(_) => set_stage(cluster, key, Stage::Stopping),
     }
 }
 
@@ -295,8 +314,7 @@ pub(super) fn vanished(cluster: &mut Cluster, key: &ObjectKey) {
 /// A helper's container ends, well or with its last words.
 fn end(cluster: &mut Cluster, key: &ObjectKey, pod: &Value) {
     let outcome = directories::helped(cluster, pod);
-    let since_ms = cluster.clock_ms;
-    cluster.pods.insert(key.clone(), PodLife { stage: Stage::Ended, since_ms });
+    set_stage(cluster, key, Stage::Ended);
     let (phase, code, reason) = match outcome {
         Ok(()) => ("Succeeded", 0, "Completed"),
         Err(_) => ("Failed", 1, "Error"),
@@ -321,7 +339,7 @@ fn end(cluster: &mut Cluster, key: &ObjectKey, pod: &Value) {
 }
 
 fn enter(cluster: &mut Cluster, key: &ObjectKey, stage: Stage) {
-    cluster.pods.insert(key.clone(), PodLife { stage, since_ms: cluster.clock_ms });
+    set_stage(cluster, key, stage);
     report(cluster, key, stage, None);
 }
 

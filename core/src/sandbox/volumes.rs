@@ -224,11 +224,15 @@ fn bind(cluster: &mut Cluster, claim_key: &ObjectKey, volume_key: &ObjectKey) {
     });
 }
 
-/// One pass over every claim and volume.
-pub(super) fn run(cluster: &mut Cluster) {
+/// One pass over every volume.
+pub(super) fn settle_volumes(cluster: &mut Cluster) {
     for key in cluster.keys_of(Kind::PersistentVolume) {
         settle_volume(cluster, &key);
     }
+}
+
+/// One pass over every claim.
+pub(super) fn settle_claims(cluster: &mut Cluster) {
     let users = Users::default();
     for key in cluster.keys_of(Kind::PersistentVolumeClaim) {
         settle_claim(cluster, &key, &users);
@@ -263,6 +267,10 @@ fn settle_claim(cluster: &mut Cluster, key: &ObjectKey, users: &Users) {
         if users.nodes(cluster, key).is_empty() {
             cluster.remove(key);
         }
+        return;
+    }
+    let capacity = text(claim, "/status/capacity/storage");
+    if !capacity.is_empty() && capacity == text(claim, "/spec/resources/requests/storage") {
         return;
     }
     let Some(class) = class_of(cluster, claim) else { return };
