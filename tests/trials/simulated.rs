@@ -250,7 +250,7 @@ fn a_known_way_leads_to_the_same_trial() {
 fn who_meets_another_trial_ends_as_if_alone() {
     let told = |it: &Report| (it.wrong.clone(), it.reruns, it.traces.clone());
     let mut cut_short = 0;
-    for name in ["quickstart: create", "tdengine: restart"] {
+    for name in ["quickstart: create", "iotdb-elastic: create", "tdengine: restart"] {
         let place = all().iter().position(|operation| operation.name == name).unwrap();
         let operation = &all()[place];
         // What they come to is known once all have gone there.

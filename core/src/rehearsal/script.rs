@@ -94,18 +94,21 @@ impl Script {
     /// Draws what it still comes to once these steps are done.
     pub(super) fn draw_rest(&self, picture: &mut Picture, done: &[StepId]) {
         picture.know(&self.frame);
-        let is_left = |id: &StepId| !done.contains(id);
-        let (mut pen, mut ready) = (Pen::default(), 0);
+        let ended = |id: &StepId| done.iter().position(|it| it == id);
+        // After which of the steps that are done each step came to be ready.
+        let (mut pen, mut ready_since) = (Pen::default(), BTreeSet::new());
         for (id, part) in &self.steps {
-            if is_left(id) {
+            let mut before = part.after.iter().filter(|id| ended(id).is_none()).peekable();
+            if ended(id).is_none() {
                 picture.know(&part.outline);
+                if before.peek().is_none() {
+                    ready_since.insert(part.after.iter().filter_map(ended).max());
+                }
             }
-            let mut before = part.after.iter().filter(|id| is_left(id)).peekable();
-            ready += u64::from(is_left(id) && before.peek().is_none());
             before.for_each(|id| pen.text(&id.0));
         }
-        // Of several whose turn it is, the order follows from how the others ended.
-        if ready > 1 {
+        // Steps that were ready at once start in the plan's order. The order of others follows from how those before ended.
+        if ready_since.len() > 1 {
             done.iter().for_each(|id| pen.text(&id.0));
         }
         picture.add(&pen.lift());
