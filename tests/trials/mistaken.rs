@@ -6,6 +6,7 @@ mod plans;
 mod worlds;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 
@@ -44,8 +45,8 @@ struct Mistake {
 }
 
 impl Executor for Mistake {
-    fn read(&self, mut plan: Plan) -> Plan {
-        (self.spoil)(&mut plan);
+    fn read(&self, mut plan: Arc<Plan>) -> Arc<Plan> {
+        (self.spoil)(Arc::make_mut(&mut plan));
         plan
     }
 

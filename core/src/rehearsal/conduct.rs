@@ -56,7 +56,7 @@ pub(super) struct Moment<'a> {
 
 impl Conduct {
     /// It carries out this plan from now on.
-    pub(super) fn begins(&mut self, plan: &Plan) {
+    pub(super) fn begins(&mut self, plan: &Arc<Plan>) {
         let known = plan.basis.databases.iter().map(|(name, it)| (name, &it.cluster_id));
         let known = known.chain(&plan.basis.ids);
         self.known.extend(known.map(|(name, id)| (name.clone(), id.clone())));
@@ -67,7 +67,7 @@ impl Conduct {
             is_alone.then(|| (object.clone(), step.action.clone()))
         });
         self.in_turn = Arc::new(in_turn.collect());
-        self.plan = Some(Arc::new(plan.clone()));
+        self.plan = Some(Arc::clone(plan));
     }
 
     /// It has looked at something, and seen this.

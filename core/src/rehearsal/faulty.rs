@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::{Future, pending, poll_fn};
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -168,7 +169,7 @@ impl<'a> Faulty<'a> {
     }
 
     /// This actor carries out a plan.
-    pub(super) fn begins(&self, plan: &Plan) {
+    pub(super) fn begins(&self, plan: &Arc<Plan>) {
         self.conduct.borrow_mut().begins(plan);
         self.turns_max.set(TURNS_MAX.max(TURNS_A_STEP * plan.steps.len()));
         if let Some(meetings) = &self.scene.meetings {

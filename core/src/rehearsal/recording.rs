@@ -17,7 +17,7 @@ use crate::world::Refused;
 #[derive(Clone, Debug, Default)]
 pub struct Recording {
     /// Its plan.
-    pub(super) plan: Option<Plan>,
+    pub(super) plan: Option<Arc<Plan>>,
     /// What was asked of the world that may change it, one after the other.
     stops: Vec<Stop>,
     /// What was so before each effect.

@@ -78,7 +78,7 @@ pub struct Report {
 #[allow(async_fn_in_trait, reason = "one thread drives a trial; its futures need not be Send")]
 pub trait Executor {
     /// Reads a plan; what it makes of it is carried out, if nothing in it is refused.
-    fn read(&self, plan: Plan) -> Plan {
+    fn read(&self, plan: Arc<Plan>) -> Arc<Plan> {
         plan
     }
 
@@ -281,7 +281,7 @@ async fn first(
     world: &Faulty<'_>,
     trial: &Trial<'_>,
     executor: &impl Executor,
-) -> Result<(Plan, Option<Outcome>), NoPlan> {
+) -> Result<(Arc<Plan>, Option<Outcome>), NoPlan> {
     match trial.way.and_then(|way| way.plan.as_ref()) {
         Some(plan) => Ok(carried_out(world, plan.clone(), "anna", executor).await),
         None => once(world, trial, "anna", trial.consents, executor).await,
@@ -295,20 +295,20 @@ async fn once(
     holder: &str,
     consents: &[String],
     executor: &impl Executor,
-) -> Result<(Plan, Option<Outcome>), NoPlan> {
+) -> Result<(Arc<Plan>, Option<Outcome>), NoPlan> {
     let Trial { stack, purpose, .. } = *trial;
     let request = Request { stack, digest: "of-a-trial", purpose, consents };
-    let plan = survey::plan(world, &request).await?;
+    let plan = Arc::new(survey::plan(world, &request).await?);
     Ok(carried_out(world, plan, holder, executor).await)
 }
 
 /// The run of a plan, if it may be carried out and there is something to do.
 async fn carried_out(
     world: &Faulty<'_>,
-    plan: Plan,
+    plan: Arc<Plan>,
     holder: &str,
     executor: &impl Executor,
-) -> (Plan, Option<Outcome>) {
+) -> (Arc<Plan>, Option<Outcome>) {
     let plan = executor.read(plan);
     if !plan.blocked.is_empty() || !plan.has_work() {
         return (plan, None);
