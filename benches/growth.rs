@@ -18,6 +18,10 @@ const ONE_CLUSTER_MAX: usize = 25_000;
 /// Members of a pool at most.
 const POOL: usize = 1_000;
 
+/// Objects up to which a figure is the least of several runs: short runs are the ones that a busy machine distorts.
+const REPEATED_MAX: usize = 5_000;
+const REPEATS: usize = 3;
+
 /// What is done, one after the other.
 const VERBS: [(&str, &[&str]); 6] = [
     ("first plan", &["plan"]),
@@ -46,7 +50,8 @@ fn main() {
 }
 
 fn table(title: &str, sizes: &[usize], stack: impl Fn(usize) -> String) {
-    let rows: Vec<[Usage; VERBS.len()]> = sizes.iter().map(|size| life(&stack(*size))).collect();
+    let rows: Vec<[Usage; VERBS.len()]> =
+        sizes.iter().map(|size| least(*size, &stack(*size))).collect();
     let print = |unit: &str, decimals: usize, figure: fn(Usage) -> f64| {
         println!("\n| {unit}, {title} | {} |", VERBS.map(|(name, _)| name).join(" | "));
         println!("|---{}|", "|---".repeat(VERBS.len()));
@@ -63,6 +68,19 @@ fn table(title: &str, sizes: &[usize], stack: impl Fn(usize) -> String) {
     };
     print("CPU seconds", 2, |usage| usage.cpu_seconds);
     print("Peak MiB", 0, |usage| usage.peak_mib);
+}
+
+/// The cheapest run of each verb.
+fn least(objects: usize, stack: &str) -> [Usage; VERBS.len()] {
+    let mut least = life(stack);
+    for _ in (1..REPEATS).filter(|_| objects <= REPEATED_MAX) {
+        for (least, next) in least.iter_mut().zip(life(stack)) {
+            if next.cpu_seconds < least.cpu_seconds {
+                *least = next;
+            }
+        }
+    }
+    least
 }
 
 fn life(stack: &str) -> [Usage; VERBS.len()] {
