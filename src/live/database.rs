@@ -38,7 +38,7 @@ use crate::world::Unseen;
 use connections::Connections;
 use idle::Idle;
 use login::{Logins, logins};
-use session::Session;
+use session::{Greeted, Session};
 use transport::{Transport, transports};
 
 pub(crate) use execute::execute;
@@ -47,6 +47,8 @@ pub(crate) use execute::execute;
 const TRY_LIMIT: Duration = Duration::from_secs(10);
 /// How much longer it has for each part of who holds what: ten thousand rows take IoTDB less than that.
 const PART_LIMIT: Duration = Duration::from_secs(2);
+/// How much of that time an idle connection has for its first answer; then a new one is made.
+const IDLE_ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// How many members are asked before giving up.
 const TRIES: usize = 3;
 
@@ -190,24 +192,38 @@ impl Asked<'_> {
         transport: &'a Transport,
         statements: &[Statement],
     ) -> Result<(Session<'a>, Vec<Answer>, Login), Silence> {
-        let (link, scope, engine) = (self.link, self.scope, driver(self.scope.engine));
-        let ask = async |session: &mut Session<'a>| {
-            let login = session.introduce().await?;
-            Ok((session.ask(statements).await?, login))
-        };
-        if let Some(Idle { http, forwards }) = transport.uid().and_then(|uid| link.idle.take(uid)) {
-            let open = transport.with_forwards(link, scope, forwards).await?;
-            let mut session = Session::with(Connections::resumed(open, http), engine, self.logins);
-            match ask(&mut session).await {
-                // A connection that was closed meanwhile says nothing about the member.
-                Err(Silence::Here(_)) => {}
-                others => return others.map(|(answers, login)| (session, answers, login)),
+        let (mut session, greeted) = match self.over_idle_connection(transport).await {
+            Some(resumed) => resumed,
+            None => {
+                let open = transport.open(self.link, self.scope).await?;
+                let mut session = Session::over(open, driver(self.scope.engine), self.logins);
+                let greeted = session.greet().await;
+                (session, greeted)
             }
-        }
-        let mut session = Session::over(transport.open(link, scope).await?, engine, self.logins);
-        match ask(&mut session).await {
+        };
+        let asked = async {
+            let (login, greeting) = greeted?;
+            Ok((session.ask_after(greeting, statements).await?, login))
+        };
+        match asked.await {
             Err(Silence::Here(why)) => Err(Silence::Here(session.reason().await.unwrap_or(why))),
             others => others.map(|(answers, login)| (session, answers, login)),
+        }
+    }
+
+    /// A session over the connection that was left of the last view, and what came of the greeting. `None` if there is none,
+    /// or if it is closed or silent by now: that says nothing about the member.
+    async fn over_idle_connection<'a>(
+        &'a self,
+        transport: &'a Transport,
+    ) -> Option<(Session<'a>, Result<Greeted, Silence>)> {
+        let Idle { http, forwards } = self.link.idle.take(transport.uid()?)?;
+        let open = transport.with_forwards(self.link, self.scope, forwards).await.ok()?;
+        let connections = Connections::resumed(open, http);
+        let mut session = Session::with(connections, driver(self.scope.engine), self.logins);
+        match timeout(IDLE_ANSWER_LIMIT, session.greet()).await.ok()? {
+            Err(Silence::Here(_)) => None,
+            greeted => Some((session, greeted)),
         }
     }
 }
@@ -266,27 +282,51 @@ mod tests {
         assert_eq!(summed_up(&tried), "a-1: late; a-0, a-2: refused");
     }
 
-    /// What is told of a database whose Secret holds this, and whose pod cannot be reached.
-    async fn told(secret: Value, transport: Reaction) -> String {
-        let ready = json!([{ "type": "Ready", "status": "True" }]);
-        let pod = json!({ "metadata": { "name": "a-0" }, "status": { "conditions": ready } });
-        let pods = Reaction::Says(200, json!({ "metadata": {}, "items": [pod] }));
-        let scope = DatabaseScope {
+    fn scope(credentials: Option<&str>) -> DatabaseScope {
+        DatabaseScope {
             cluster: "a".to_owned(),
             engine: EngineKind::Iotdb,
             namespace: "tsdb".to_owned(),
             labels: crate::object::Labels::new(),
             port: 18080,
-            credentials: Some("root".to_owned()),
+            credentials: credentials.map(str::to_owned),
             certificates: None,
             url: None,
-        };
+        }
+    }
+
+    /// What is told of a database whose Secret holds this, and whose pod cannot be reached.
+    async fn told(secret: Value, transport: Reaction) -> String {
+        let ready = json!([{ "type": "Ready", "status": "True" }]);
+        let pod = json!({ "metadata": { "name": "a-0" }, "status": { "conditions": ready } });
+        let pods = Reaction::Says(200, json!({ "metadata": {}, "items": [pod] }));
+        let scope = scope(Some("root"));
         let run = async {
             let (link, _) = server(vec![pods, Reaction::Says(200, secret), transport]).await;
             view(&link, &scope).await
         };
         let view = tokio::task::LocalSet::new().run_until(run).await.expect("pods were listed");
         format!("{view:?}")
+    }
+
+    /// The port is forwarded anew, which this server refuses in words of its own.
+    #[tokio::test]
+    async fn an_idle_connection_that_is_closed_or_silent_is_replaced() {
+        for is_closed in [true, false] {
+            let (ours, theirs) = tokio::io::duplex(4096);
+            let _theirs = (!is_closed).then_some(theirs);
+            let run = async {
+                let (link, log) = server(vec![Reaction::Says(500, json!({}))]).await;
+                let line = transport::Open::to([ours]).line().await.expect("a line");
+                let http = http::HttpConnection::over(line).await.expect("a connection");
+                link.idle.put("uid", Idle { http, forwards: transport::Forwards::default() });
+                let pod = Transport::Pod { name: "a-0".to_owned(), uid: "uid".to_owned() };
+                let view = view_over(&link, &scope(None), vec![pod]).await;
+                assert!(format!("{view:?}").contains("a-0: forwarding port 18080"), "{view:?}");
+                assert_eq!(*log.borrow(), ["GET /api/v1/namespaces/tsdb/pods/a-0/portforward"]);
+            };
+            tokio::task::LocalSet::new().run_until(run).await;
+        }
     }
 
     #[tokio::test]

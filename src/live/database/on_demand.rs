@@ -109,6 +109,19 @@ async fn each_protocol_has_a_connection_that_stays() {
     assert_eq!(heard.await.expect("heard")[2..], ["SELECT 1\0", "SELECT 2\0"]);
 }
 
+#[tokio::test]
+async fn the_greeting_is_not_asked_again() {
+    let (calls, called) = grpc_member(founded);
+    let logins = Logins::of("root", "");
+    let mut session = Session::over(Open::to([calls]), &Both, &logins);
+    let asked = ["status", "version"].map(Statement::read);
+    let (_, greeting) = session.greet().await.expect("let in");
+    let answers = session.ask_after(greeting, &asked).await.expect("answers");
+    assert!(matches!(answers[..], [Answer::Table(_), Answer::Accepted]), "{answers:?}");
+    drop(session);
+    assert_eq!(called.await.expect("heard").len(), 2);
+}
+
 /// SQL is not answered before that, and nothing waits for it.
 #[tokio::test]
 async fn a_member_is_asked_no_further_while_its_cluster_is_to_be_founded() {

@@ -17,6 +17,9 @@ pub(super) trait Spoken: Protocol + engine::Logins + Survey + Founding {}
 
 impl<E: Protocol + engine::Logins + Survey + Founding + ?Sized> Spoken for E {}
 
+/// The login that was let in, and the harmless statement with its answer.
+pub(super) type Greeted = (Login, (Statement, Answer));
+
 /// One member, spoken to as one of the logins.
 pub(super) struct Session<'a, E: ?Sized = dyn Engine> {
     connections: Connections<'a>,
@@ -48,7 +51,7 @@ impl<'a, E: Spoken + ?Sized> Session<'a, E> {
     /// Finds out which of the logins is let in: each is tried with something harmless, so that a member that cannot answer
     /// is told nothing else.
     pub(super) async fn introduce(&mut self) -> Result<Login, Silence> {
-        Ok(self.is_let_in(self.engine.greeting()).await?.0)
+        Ok(self.greet().await?.0)
     }
 
     /// The same, with one whose cluster can act: what is harmless must be answered with rows. Without a majority of those
@@ -71,11 +74,27 @@ impl<'a, E: Spoken + ?Sized> Session<'a, E> {
         }
     }
 
-    /// By which login it is let in to be asked this, with that and its answer.
-    async fn is_let_in(
+    /// Finds out which login is let in, and keeps what the member answered to that.
+    pub(super) async fn greet(&mut self) -> Result<Greeted, Silence> {
+        self.is_let_in(self.engine.greeting()).await
+    }
+
+    /// Says some reading statements. A first one that was the greeting is not said twice.
+    pub(super) async fn ask_after(
         &mut self,
-        harmless: Statement,
-    ) -> Result<(Login, (Statement, Answer)), Silence> {
+        (greeting, answer): (Statement, Answer),
+        statements: &[Statement],
+    ) -> Result<Vec<Answer>, String> {
+        match statements.split_first() {
+            Some((first, rest)) if *first == greeting && matches!(answer, Answer::Table(_)) => {
+                Ok(std::iter::once(answer).chain(self.ask(rest).await?).collect())
+            }
+            _ => self.ask(statements).await,
+        }
+    }
+
+    /// By which login it is let in to be asked this, with that and its answer.
+    async fn is_let_in(&mut self, harmless: Statement) -> Result<Greeted, Silence> {
         let mut denied = None;
         for (by, login) in self.logins.in_order() {
             self.login = login;
