@@ -183,7 +183,7 @@ pub async fn rehearse_with_progress(
         margins: margins.collect(),
         crashes,
         tally,
-        is_sample,
+        is_sample: is_sample && (!play.is_quick || actions.len() < straight.actions.len()),
         failures,
     })
 }

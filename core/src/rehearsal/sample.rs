@@ -56,8 +56,10 @@ pub(super) fn crashes(actions: &[(usize, String)], members: usize) -> BTreeSet<u
     let middles = by_kind.values().map(|requests| requests[requests.len() / 2]);
     let mut chosen: BTreeSet<usize> = middles.take(CRASHES).collect();
     if actions.len().max(members) <= ACTIONS_OR_MEMBERS_MAX {
-        let more = spread(CRASHES - chosen.len(), actions.len());
-        chosen.extend(more.filter_map(|place| Some(actions.get(place)?.0)));
+        let others = actions.iter().map(|(request, _)| *request);
+        let others: Vec<usize> = others.filter(|request| !chosen.contains(request)).collect();
+        let more = spread(others.len().min(CRASHES - chosen.len()), others.len());
+        chosen.extend(more.map(|place| others[place]));
     }
     chosen
 }
@@ -89,7 +91,9 @@ mod tests {
             let action = |at: usize| (at, format!("create {}/{at}", ["Service", "Job"][at % 2]));
             crashes(&(0..count).map(action).collect::<Vec<_>>(), members)
         };
-        assert_eq!(tried(1_000, 1_000).len(), CRASHES);
+        for count in (1..50).chain([1_000]) {
+            assert_eq!(tried(count, 1_000).len(), count.min(CRASHES));
+        }
         assert_eq!(tried(2_000, 3), [1_000, 1_001].into());
         assert_eq!(tried(20, 1_001), [10, 11].into());
     }

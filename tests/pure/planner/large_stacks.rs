@@ -193,10 +193,12 @@ fn a_large_plan_is_rehearsed_by_a_sample_with_each_kind_of_action() {
 }
 
 #[test]
-fn a_short_plan_for_many_members_is_rehearsed_by_a_sample_too() {
-    let (world, stack) = Counting::of(1, 400);
-    assert!(plan(&world, &stack).steps.len() < 16);
-    assert!(rehearsed(&world, &stack).is_sample);
+fn a_short_plan_is_rehearsed_by_a_sample_only_above_a_thousand_members() {
+    for (members, tried) in [(400, (false, 10)), (1_000, (true, 6))] {
+        let (world, stack) = Counting::of(1, members);
+        let forecast = rehearsed(&world, &stack);
+        assert_eq!((forecast.is_sample, forecast.crashes.len()), tried);
+    }
 }
 
 #[test]
