@@ -47,7 +47,7 @@ pub(crate) use execute::execute;
 const TRY_LIMIT: Duration = Duration::from_secs(10);
 /// How much longer it has for each part of who holds what: ten thousand rows take IoTDB less than that.
 const PART_LIMIT: Duration = Duration::from_secs(2);
-/// How much of that time an idle connection has for its first answer; then a new one is made.
+/// How much of [`TRY_LIMIT`] an idle connection has for its first answer; then a new one is made.
 const IDLE_ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// How many members are asked before giving up.
 const TRIES: usize = 3;
@@ -197,7 +197,7 @@ impl Asked<'_> {
             None => {
                 let open = transport.open(self.link, self.scope).await?;
                 let mut session = Session::over(open, driver(self.scope.engine), self.logins);
-                let greeted = session.greet().await;
+                let greeted = session.introduce().await;
                 (session, greeted)
             }
         };
@@ -221,7 +221,7 @@ impl Asked<'_> {
         let open = transport.with_forwards(self.link, self.scope, forwards).await.ok()?;
         let connections = Connections::resumed(open, http);
         let mut session = Session::with(connections, driver(self.scope.engine), self.logins);
-        match timeout(IDLE_ANSWER_LIMIT, session.greet()).await.ok()? {
+        match timeout(IDLE_ANSWER_LIMIT, session.introduce()).await.ok()? {
             Err(Silence::Here(_)) => None,
             greeted => Some((session, greeted)),
         }

@@ -115,7 +115,7 @@ async fn the_greeting_is_not_asked_again() {
     let logins = Logins::of("root", "");
     let mut session = Session::over(Open::to([calls]), &Both, &logins);
     let asked = ["status", "version"].map(Statement::read);
-    let (_, greeting) = session.greet().await.expect("let in");
+    let (_, greeting) = session.introduce().await.expect("let in");
     let answers = session.ask_after(greeting, &asked).await.expect("answers");
     assert!(matches!(answers[..], [Answer::Table(_), Answer::Accepted]), "{answers:?}");
     drop(session);

@@ -50,8 +50,8 @@ impl<'a, E: Spoken + ?Sized> Session<'a, E> {
 
     /// Finds out which of the logins is let in: each is tried with something harmless, so that a member that cannot answer
     /// is told nothing else.
-    pub(super) async fn introduce(&mut self) -> Result<Login, Silence> {
-        Ok(self.greet().await?.0)
+    pub(super) async fn introduce(&mut self) -> Result<Greeted, Silence> {
+        self.is_let_in(self.engine.greeting()).await
     }
 
     /// The same, with one whose cluster can act: what is harmless must be answered with rows. Without a majority of those
@@ -72,11 +72,6 @@ impl<'a, E: Spoken + ?Sized> Session<'a, E> {
             }
             (_, Answer::Table(_)) => Ok(()),
         }
-    }
-
-    /// Finds out which login is let in, and keeps what the member answered to that.
-    pub(super) async fn greet(&mut self) -> Result<Greeted, Silence> {
-        self.is_let_in(self.engine.greeting()).await
     }
 
     /// Says some reading statements. A first one that was the greeting is not said twice.
