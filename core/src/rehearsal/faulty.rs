@@ -19,7 +19,7 @@ use super::fault_injection::FaultInjection;
 use super::progress::Progress;
 use super::recording::{Before, Recording};
 use super::rules::Actor;
-use super::scene::{Deed, Scene, now};
+use super::scene::{Deed, HeldUp, Scene, now};
 use crate::apply::event::Event;
 use crate::inventory::Inventory;
 use crate::lock::{Lock, REQUEST, TERM};
@@ -256,9 +256,13 @@ impl<'a> Faulty<'a> {
             }
             Some(Fault::Late) => {
                 self.conduct.borrow_mut().unanswered(&deed);
-                let at = self.scene.sandbox.elapsed() + HELD_UP;
-                let late = (at, self.holder.clone(), self.may_end, deed);
-                self.scene.held_up.borrow_mut().push(late);
+                self.scene.held_up.borrow_mut().push(HeldUp {
+                    arrives_at: self.scene.sandbox.elapsed() + HELD_UP,
+                    holder: self.holder.clone(),
+                    may_end: self.may_end,
+                    known: self.known.borrow().clone(),
+                    deed,
+                });
                 return Err(unknown());
             }
             Some(Fault::Slow) => self.scene.pass(REQUEST / 2),

@@ -341,7 +341,7 @@ impl Rules {
         if from > to + 1 {
             self.say(format!("rule 6: {object} shrinks by more than one member"));
         }
-        if !actor.late && (to..from).any(|ordinal| is_member(known, object, ordinal)) {
+        if (to..from).any(|ordinal| is_member(known, object, ordinal)) {
             self.say(format!("rule 2: {object} shrinks, and nobody was drained"));
         }
     }
@@ -375,9 +375,7 @@ impl Rules {
                 let world = actor.known.unwrap_or(cluster);
                 // Nobody would bring it back, and nobody counts on it.
                 let has_left = is_left_alone(live) && is_no_member(world, object, live);
-                // A restart that was held up cannot be called back when somebody deletes the set meanwhile.
-                let is_restart =
-                    restarts_by_hand(world, object) || actor.late && is_left_alone(live);
+                let is_restart = restarts_by_hand(world, object);
                 if self.parts_with_its_set(cluster, object, live) {
                     self.at_once.insert(label(live, LABEL_CLUSTER).to_owned());
                 }
@@ -429,14 +427,10 @@ impl Rules {
         claim: &ObjectKey,
         live: &Value,
     ) {
-        // One that was held up on the way may come to a world without the set it was judged by.
         let known = actor.known.unwrap_or(cluster);
         let is_declared = claim.set_of_claim().is_some_and(|set| self.declared.contains(&set.name));
         let given_up = is_given_up(known, claim);
-        let left = has_left(known, claim)
-            || given_up
-            || actor.late && is_nobodys(cluster, claim)
-            || !is_declared && is_nobodys(known, claim);
+        let left = has_left(known, claim) || given_up || !is_declared && is_nobodys(known, claim);
         if left {
             self.let_go.insert(claim.clone());
         }
@@ -454,7 +448,7 @@ impl Rules {
         });
         // A claim in use stays until its pod is gone, which has no life any more.
         let lives = |(_, pod): &(&ObjectKey, &Value)| !given_up || is_ready(pod);
-        if let Some((pod, _)) = user.filter(lives).filter(|_| !(actor.late && left)) {
+        if let Some((pod, _)) = user.filter(lives) {
             self.say(format!("rule 7: {claim} is deleted while {pod} uses it"));
         }
         let volume = ObjectKey::global(Kind::PersistentVolume, text(live, "/spec/volumeName"));

@@ -33,8 +33,8 @@ pub struct Scene {
     pub journal: RefCell<Vec<String>>,
     pub(super) namespace: String,
     pub(super) stack: String,
-    /// Requests under way: when they arrive, whose they are.
-    pub(super) held_up: RefCell<Vec<(Duration, String, bool, Deed)>>,
+    /// Requests under way.
+    pub(super) held_up: RefCell<Vec<HeldUp>>,
     /// Whether the other actor is through.
     pub other_is_through: Cell<bool>,
     /// Whether another actor is to begin.
@@ -53,6 +53,17 @@ pub struct Scene {
     pub(super) is_large: bool,
     /// When the whole world was last held against the rules.
     pub(super) checked_at: Cell<Duration>,
+}
+
+/// A request under way.
+#[derive(Debug)]
+pub(super) struct HeldUp {
+    pub(super) arrives_at: Duration,
+    pub(super) holder: String,
+    pub(super) may_end: bool,
+    /// The world as its sender saw it last: nobody can call the request back when that changes.
+    pub(super) known: Option<Cluster>,
+    pub(super) deed: Deed,
 }
 
 /// A request that may change something.
@@ -106,7 +117,7 @@ impl Scene {
         let end = self.sandbox.elapsed() + time;
         while self.sandbox.elapsed() < end {
             let left = end.saturating_sub(self.sandbox.elapsed());
-            let next = self.held_up.borrow().iter().map(|(at, ..)| *at).min();
+            let next = self.held_up.borrow().iter().map(|it| it.arrives_at).min();
             let left = next.map_or(left, |at| left.min(at.saturating_sub(self.sandbox.elapsed())));
             let left = left.max(Duration::from_millis(1));
             self.sandbox.disturb(|cluster| cluster.advance_until_change(left));
@@ -132,11 +143,12 @@ impl Scene {
     pub(super) fn arrivals(&self) {
         loop {
             let now = self.sandbox.elapsed();
-            let due = self.held_up.borrow().iter().position(|(at, ..)| *at <= now);
+            let due = self.held_up.borrow().iter().position(|it| it.arrives_at <= now);
             let Some(index) = due else { return };
-            let (_, holder, may_end, deed) = self.held_up.borrow_mut().remove(index);
+            let HeldUp { holder, may_end, known, deed, .. } =
+                self.held_up.borrow_mut().remove(index);
             self.note(&format!("{holder}: arrives late: {deed}"));
-            let actor = Actor { holder: Some(&holder), may_end, late: true, known: None };
+            let actor = Actor { holder: Some(&holder), may_end, late: true, known: known.as_ref() };
             drop(self.carry(&actor, &deed));
         }
     }
