@@ -172,7 +172,14 @@ impl Topology {
 
     /// Whether a member is listed on this host, by the host's own name.
     pub fn lists(&self, name: &str) -> bool {
-        self.members.keys().any(|address| host(address) == name)
+        self.on_host(name).is_some()
+    }
+
+    /// The member that is listed on this host, by the host's own name, and its address.
+    pub fn on_host(&self, name: &str) -> Option<(&String, &TopologyMember)> {
+        let in_a_domain = || self.members.range(format!("{name}.")..).next();
+        let found = self.members.get_key_value(name).or_else(in_a_domain);
+        found.filter(|(address, _)| host(address) == name)
     }
 }
 

@@ -1,7 +1,7 @@
 //! A member as it was seen everywhere at once: its pod, its claims and their volumes, and what its database lists of it.
 
 use db_engine::cluster::Content;
-use db_engine::engine::{MemberState, TopologyMember, host};
+use db_engine::engine::{MemberState, TopologyMember};
 use serde_json::Value;
 
 use super::{DatabaseView, LiveObject, Observed};
@@ -36,12 +36,7 @@ impl Observed {
             Some(DatabaseView::Seen(topology)) => Some(topology),
             _ => None,
         };
-        let listed = topology.and_then(|topology| {
-            // Addresses begin with the name of the pod, and are in order.
-            let mut near = topology.members.range(key.name.clone()..);
-            near.find(|(address, _)| host(address) == key.name || !address.starts_with(&key.name))
-        });
-        let listed = listed.filter(|(address, _)| host(address) == key.name);
+        let listed = topology.and_then(|topology| topology.on_host(&key.name));
         let (pod, is_asked) = (self.objects.get(&key), topology.is_some());
         Member { ordinal, key, pod, claims, is_asked, listed, seen: self }
     }

@@ -65,10 +65,7 @@ pub fn members(stack: &Stack, cluster: &DesiredCluster, seen: &Observed) -> Vec<
     for member in &members {
         others.remove(&member.name);
     }
-    let kind = |name: &str| {
-        let mut all = topology.into_iter().flat_map(|topology| &topology.members);
-        all.find(|(address, _)| host(address) == name).map(|(_, member)| member.kind.clone())
-    };
+    let kind = |name: &str| Some(topology?.on_host(name)?.1.kind.clone());
     members.extend(others.into_iter().map(|pod| {
         let title = kind(&pod).unwrap_or_else(|| "-".to_owned());
         of_pod(cluster, ObjectKey::within(Kind::Pod, &stack.namespace, pod), title, seen)
@@ -141,14 +138,12 @@ fn claims(member: Option<&observed::Member<'_>>) -> String {
 fn in_database(cluster: &DesiredCluster, pod: &str, seen: &Observed) -> (String, String) {
     let unknown = || ("?".to_owned(), "?".to_owned());
     match seen.databases.get(&cluster.database.cluster) {
-        Some(DatabaseView::Seen(topology)) => {
-            match topology.members.iter().find(|(address, _)| host(address) == pod) {
-                Some((_, member)) => {
-                    (format!("{} {}", member.id, member.status), member.regions.to_string())
-                }
-                None => ("not listed".to_owned(), "-".to_owned()),
+        Some(DatabaseView::Seen(topology)) => match topology.on_host(pod) {
+            Some((_, member)) => {
+                (format!("{} {}", member.id, member.status), member.regions.to_string())
             }
-        }
+            None => ("not listed".to_owned(), "-".to_owned()),
+        },
         _ => unknown(),
     }
 }

@@ -177,3 +177,14 @@ proptest! {
         let _ = talk::read(&answers);
     }
 }
+
+#[test]
+fn a_member_is_found_by_its_host_among_hosts_whose_names_begin_alike() {
+    let mut topology = topology("steady");
+    let member = topology.members.values().next().unwrap().clone();
+    let addresses = ["data-1-0.data-1.svc", "data-1.data.svc", "data-10.data.svc", "data-2"];
+    topology.members = addresses.map(|address| (address.to_owned(), member.clone())).into();
+    let found = ["data-1", "data-2", "data", "data-1.data"]
+        .map(|host| topology.on_host(host).map(|(address, _)| address.as_str()));
+    assert_eq!(found, [Some("data-1.data.svc"), Some("data-2"), None, None]);
+}

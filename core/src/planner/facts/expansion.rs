@@ -131,10 +131,9 @@ pub fn cannot_expand(input: &PlanInput<'_>, claim: &Expansion<'_>) -> Option<(St
 
 /// Whether the member whose claim it is is there, and its StatefulSet, which would bring it back.
 pub fn has_member(input: &PlanInput<'_>, pool: &DesiredPool, claim: &ObjectKey) -> bool {
-    let number = claim.ordinal();
-    let mut pods = input.observed.pods_of(&pool.set);
-    input.observed.objects.contains_key(&pool.set)
-        && pods.any(|(pod, live)| pod.ordinal() == number && !live.is_leaving())
+    let pod = claim.ordinal().map(|ordinal| ObjectKey::pod_of(&pool.set, ordinal));
+    let pod = pod.and_then(|pod| input.observed.objects.get(&pod));
+    input.observed.objects.contains_key(&pool.set) && pod.is_some_and(|live| !live.is_leaving())
 }
 
 /// The name of the step that grows a claim.
