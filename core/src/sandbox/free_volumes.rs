@@ -29,6 +29,13 @@ impl FreeVolumes {
         free
     }
 
+    /// The hosts that have volumes of a claim's class, if each of those volumes is on one, and they are no more than so many.
+    pub(super) fn few_hosts(&self, claim: &Value, most: usize) -> Option<Vec<&str>> {
+        let hosts = self.0.get(text(claim, "/spec/storageClassName"))?;
+        let are_few = hosts.len() <= most && !hosts.contains_key(ANY_HOST);
+        are_few.then(|| hosts.keys().map(String::as_str).collect())
+    }
+
     /// The volumes of a claim's class that a node may reach; without a node, all of the class.
     pub(super) fn near(&self, claim: &Value, node: Option<&Value>) -> Vec<&ObjectKey> {
         let Some(hosts) = self.0.get(text(claim, "/spec/storageClassName")) else {
@@ -45,7 +52,8 @@ pub(super) fn is_free(volume: &Value) -> bool {
     matches!(text(volume, "/status/phase"), "Available" | "Pending")
 }
 
-fn host_of(volume: &Value) -> Option<&str> {
+/// The one host that a volume can be had on.
+pub(super) fn host_of(volume: &Value) -> Option<&str> {
     let [term] = list(volume, "/spec/nodeAffinity/required/nodeSelectorTerms") else { return None };
     let rule = list(term, "/matchExpressions")
         .iter()

@@ -10,7 +10,7 @@ use super::quantities::milli;
 use super::selectors::{domain, selects};
 use super::stateful_sets::owner_uid;
 use super::values::{at, list, text};
-use crate::object::{Kind, LABEL_CLUSTER, ObjectKey};
+use crate::object::{Kind, LABEL_CLUSTER, LABEL_HOSTNAME, ObjectKey};
 use crate::observed::LiveObject;
 
 /// Whom a pod does not suffer beside it.
@@ -25,6 +25,8 @@ pub(super) struct Occupancy {
     owners: BTreeMap<String, BTreeMap<String, usize>>,
     /// All nodes: first by their pods of `owner`, then by all their pods.
     ranking: BTreeSet<(usize, usize, String)>,
+    /// The names of nodes by their host names.
+    hosts: BTreeMap<String, Vec<String>>,
     /// The controller whose pods are being placed.
     owner: String,
     /// Pods that are not on their way out, of which neighbours are counted; by cluster.
@@ -81,7 +83,12 @@ impl Occupancy {
                 all.add(cluster, &key, pod);
             }
         }
-        all.ranking = cluster.of_kind(Kind::Node).map(|(key, _)| all.rank(&key.name)).collect();
+        for (key, node) in cluster.of_kind(Kind::Node) {
+            all.ranking.insert(all.rank(&key.name));
+            if let Some(host) = domain(node, LABEL_HOSTNAME) {
+                all.hosts.entry(host.to_owned()).or_default().push(key.name.clone());
+            }
+        }
         all
     }
 
@@ -112,6 +119,14 @@ impl Occupancy {
         self.ranking
             .iter()
             .filter_map(|(_, _, name)| cluster.get(&ObjectKey::global(Kind::Node, name)))
+    }
+
+    /// The nodes that have these host names, in the same order.
+    pub(super) fn emptiest_of<'a>(&self, cluster: &'a Cluster, hosts: &[&str]) -> Vec<&'a Value> {
+        let names = hosts.iter().filter_map(|host| self.hosts.get(*host)).flatten();
+        let ranking: BTreeSet<_> = names.map(|name| self.rank(name)).collect();
+        let keys = ranking.into_iter().map(|(_, _, name)| ObjectKey::global(Kind::Node, name));
+        keys.filter_map(|key| cluster.get(&key)).collect()
     }
 
     /// What is taken of a node.

@@ -12,9 +12,12 @@ use super::selectors::{domain, has_all, selects_node, tolerates};
 use super::stateful_sets::owner_uid;
 use super::values::{at, list, put, text};
 use super::volumes::{self, Binding};
-use crate::object::{Kind, ObjectKey};
+use crate::object::{Kind, LABEL_HOSTNAME, ObjectKey};
 
 const UNEVEN: &str = "node(s) didn't match pod topology spread constraints";
+
+/// Hosts that are ranked by themselves for a pod, at most.
+const FEW_HOSTS_MAX: usize = 64;
 
 /// Why a node does not take a pod.
 struct Why {
@@ -151,11 +154,24 @@ impl<'a> Placing<'a> {
         let has_volumes =
             |node: &&Value| claim.is_none_or(|claim| !self.free.near(claim, Some(node)).is_empty());
         let takes = |node| Some((text(node, "/metadata/name").to_owned(), self.filter(node).ok()?));
-        nodes().filter(has_volumes).find_map(takes).ok_or_else(|| {
+        let found = match self.few_hosts(claim) {
+            Some(hosts) => {
+                self.occupancy.emptiest_of(self.cluster, &hosts).into_iter().find_map(takes)
+            }
+            None => nodes().filter(has_volumes).find_map(takes),
+        };
+        found.ok_or_else(|| {
             let refusals: Vec<Why> =
                 nodes().filter_map(|node| self.filter(node).err()).flatten().collect();
             sentence(total(), &refusals)
         })
+    }
+
+    /// The hosts that may take the pod, where those are few: passing all nodes would take long to find them.
+    fn few_hosts(&self, static_claim: Option<&Value>) -> Option<Vec<&str>> {
+        let named = at(self.pod, "/spec/nodeSelector")[LABEL_HOSTNAME].as_str();
+        let one = named.or_else(|| volumes::bound_host(self.cluster, self.key, self.pod));
+        one.map(|host| vec![host]).or_else(|| self.free.few_hosts(static_claim?, FEW_HOSTS_MAX))
     }
 
     /// The filters of the real scheduler in its order; the first that refuses speaks for the node.

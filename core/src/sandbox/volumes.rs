@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::api::claims_of;
 use super::cluster::{Cluster, leaving, uid};
-use super::free_volumes::{FreeVolumes, is_free};
+use super::free_volumes::{FreeVolumes, host_of, is_free};
 use super::quantities::milli;
 use super::selectors::selects_node;
 use super::stateful_sets::CONTROLLER;
@@ -55,6 +55,18 @@ pub(super) fn fit(
         bindings.push(Binding { claim: claim_key, volume });
     }
     Ok(bindings)
+}
+
+/// The one host that a volume of a pod can be had on.
+pub(super) fn bound_host<'a>(
+    cluster: &'a Cluster,
+    pod_key: &ObjectKey,
+    pod: &Value,
+) -> Option<&'a str> {
+    claims_of(pod_key, pod).iter().find_map(|claim| {
+        let volume = text(cluster.get(claim)?, "/spec/volumeName");
+        host_of(cluster.get(&ObjectKey::global(Kind::PersistentVolume, volume))?)
+    })
 }
 
 /// A claim of a pod that has no volume, and for which no driver makes one.
