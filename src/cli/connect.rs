@@ -83,7 +83,8 @@ pub(super) fn run(
             "leave out --certs",
         ));
     }
-    let AnyWorld::Live(live) = worlds::of(stack, worlds::Purpose::Look, screen)? else {
+    let world = worlds::of(stack, worlds::Purpose::Look, screen)?;
+    let AnyWorld::Live(live) = &world else {
         return Err(Failure::new(
             "databases of the sandbox are simulated, and nothing listens there",
             "apply the stack to a Kubernetes, and connect without --sandbox",
@@ -92,7 +93,7 @@ pub(super) fn run(
     let name = stack.cluster_address(&cluster.name).name().to_owned();
     planning::runtime()?.block_on(async {
         // Whoever may only forward ports still reaches a cluster that was never renamed.
-        let (stack, unseen) = match names::made(&*live, stack).await {
+        let (stack, unseen) = match names::made(&world, stack).await {
             Ok(made) => (made, None),
             Err(unseen) => (names::first_made(stack), Some(unseen)),
         };
@@ -114,7 +115,7 @@ pub(super) fn run(
             ));
         }
         if let Some((secret, folder)) = secret.as_ref().zip(options.certs.as_deref()) {
-            client_files::write(&live, secret, folder).await?;
+            client_files::write(live, secret, folder).await?;
         }
         let mut ports = Vec::new();
         for way in &ways {
@@ -127,7 +128,7 @@ pub(super) fn run(
         if is_one {
             screen.remark("Ctrl-C closes it.");
         }
-        until_interrupted(&live, &pods, &ports).await
+        until_interrupted(live, &pods, &ports).await
     })
 }
 

@@ -23,6 +23,15 @@ pub(super) enum AnyWorld {
     Live(Box<Live>),
 }
 
+impl Drop for AnyWorld {
+    /// The program is about to end, and freeing a large sandbox object by object takes a tenth of a plan. A copy shares them all.
+    fn drop(&mut self) {
+        if let Self::Sandbox(sandbox) = self {
+            std::mem::forget(sandbox.snapshot());
+        }
+    }
+}
+
 /// Whether a world is opened to look or to act.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {

@@ -65,7 +65,7 @@ pub enum SandboxError {
 }
 
 /// States up to this many bytes are written at once, each before whoever made it goes on.
-const SMALL: usize = 1 << 20;
+const SMALL: usize = 1 << 18;
 
 /// How many times as long as a larger one took to be written the next one waits: an apply writes as often as its stack is large, and
 /// each state is as large as that, too.
