@@ -238,6 +238,16 @@ impl ObjectKey {
             && number.is_some_and(|number| number.parse::<u32>().is_ok())
     }
 
+    /// The StatefulSet that it is, or is a pod or a claim of.
+    pub fn stateful_set(&self) -> Option<Self> {
+        match self.kind {
+            Kind::Pod => self.set_of_pod(),
+            Kind::PersistentVolumeClaim => self.set_of_claim(),
+            Kind::StatefulSet => Some(self.clone()),
+            _ => None,
+        }
+    }
+
     /// The StatefulSet whose member a pod is, by its name `<set>-<ordinal>`.
     pub fn set_of_pod(&self) -> Option<Self> {
         let (set, _) = self.name.rsplit_once('-')?;

@@ -25,6 +25,8 @@ pub struct PlanDraft {
     pub changes: BTreeMap<ObjectKey, Change>,
     /// Steps by name.
     pub steps: BTreeMap<StepId, Step>,
+    /// The same by the names of the clusters and StatefulSets they were about when they were added.
+    subjects: BTreeMap<String, BTreeSet<StepId>>,
     /// Those by which databases are told something, by cluster.
     pub told: BTreeMap<String, BTreeSet<StepId>>,
     /// Those that wait until a database is at rest, by cluster.
@@ -113,7 +115,21 @@ impl PlanDraft {
         if let Until::Shown { cluster, fact: Fact::Held { .. } } = &step.until {
             self.moves.entry(cluster.clone()).or_default().insert(id.clone());
         }
+        for name in subjects(&step) {
+            self.subjects.entry(name).or_default().insert(id.clone());
+        }
         self.steps.insert(id, step);
+    }
+
+    /// The steps that act on StatefulSets of these names or their members, or wait for those or for clusters of these names; and
+    /// perhaps a few more.
+    pub fn steps_about<'a>(
+        &self,
+        names: impl IntoIterator<Item = &'a str>,
+    ) -> Vec<(&StepId, &Step)> {
+        let ids: BTreeSet<&StepId> =
+            names.into_iter().filter_map(|name| self.subjects.get(name)).flatten().collect();
+        ids.into_iter().filter_map(|id| self.steps.get_key_value(id)).collect()
     }
 
     /// The plan. Edges to what needs no doing are dropped here, so that each situation may name
@@ -154,6 +170,19 @@ impl PlanDraft {
             databases: crate::desired::members::databases(input.stack),
         }
     }
+}
+
+/// The names of the cluster and the StatefulSets that a step is about.
+fn subjects(step: &Step) -> impl Iterator<Item = String> {
+    let (cluster, awaited) = match &step.until {
+        Until::Joined { cluster, .. }
+        | Until::Shown { cluster, .. }
+        | Until::Left { cluster, .. } => (Some(cluster.clone()), None),
+        Until::Rolled { object, .. } => (None, Some(object)),
+        _ => (None, None),
+    };
+    let sets = step.action.object().into_iter().chain(awaited).filter_map(ObjectKey::stateful_set);
+    sets.map(|set| set.name).chain(cluster)
 }
 
 /// The name of the step that makes an object.

@@ -9,9 +9,8 @@ use db_engine::placement::layout::Duty;
 use crate::desired::{DesiredCluster, DesiredPool};
 use crate::object::ObjectKey;
 use crate::observed::DatabaseView;
-use crate::plan::graph::StepGraph;
 use crate::plan::region_impact::Moving;
-use crate::plan::step::{Action, Risk, Step, StepId, Until};
+use crate::plan::step::{Action, Risk, StepId, Until};
 use crate::planner::draft::{PlanDraft, join_id, settled};
 use crate::planner::facts::regions::shares::{Filling, WANTED};
 use crate::planner::facts::regions::{self, RegionsOf};
@@ -61,12 +60,9 @@ pub fn steps(
             cluster.pools.iter().chain(&retired).find(|pool| Some(&pool.set) == set.as_ref());
         pool.map_or("member", |pool| pool.title)
     };
-    for step in plan.steps.values_mut() {
-        let Until::Left { cluster, .. } = &step.until else { continue };
+    for id in leavings(plan, name) {
+        let Some(step) = plan.steps.get_mut(&id) else { continue };
         let Action::Execute { member, statement, .. } = &step.action else { continue };
-        if cluster != name {
-            continue;
-        }
         step.after.extend(last.iter().cloned());
         if step.risk == Risk::Moves {
             step.risk = Risk::None;
@@ -80,21 +76,28 @@ pub fn steps(
     }
 }
 
+/// The steps that end once a member of a cluster has left.
+fn leavings(plan: &PlanDraft, name: &str) -> BTreeSet<StepId> {
+    let mut steps = plan.steps_about([name]);
+    steps.retain(|(_, step)| matches!(&step.until, Until::Left { cluster, .. } if cluster == name));
+    steps.into_iter().map(|(id, _)| id.clone()).collect()
+}
+
 /// The waits until the database is at rest, but for those of pools whose members leave after others have.
 fn waits_before_anybody_leaves(plan: &PlanDraft, name: &str) -> BTreeSet<StepId> {
-    let leaves =
-        |step: &Step| matches!(&step.until, Until::Left { cluster, .. } if cluster == name);
-    let drains = plan.steps.iter().filter(|(_, step)| leaves(step));
-    let later = StepGraph::of(&plan.steps).with_later(drains.map(|(id, _)| id));
-    let waits = waits::waits_for_rest(plan, name).into_iter();
-    waits.filter(|id| !later.contains(id)).collect()
+    let leavings = leavings(plan, name);
+    let comes_later = |wait: &StepId| {
+        let (mut earlier, mut next) = (BTreeSet::from([wait]), vec![wait]);
+        while let Some(id) = next.pop() {
+            let before = plan.steps.get(id).into_iter().flat_map(|step| &step.after);
+            next.extend(before.filter(|id| earlier.insert(id)));
+        }
+        earlier.into_iter().any(|id| leavings.contains(id))
+    };
+    waits::waits_for_rest(plan, name).into_iter().filter(|wait| !comes_later(wait)).collect()
 }
 
 /// Whether members are told to leave at all, and none is given up: what is planned otherwise is left as it is.
 fn are_drained(plan: &PlanDraft, name: &str) -> bool {
-    let mut leaves = plan.steps.values().filter(|step| {
-        matches!(&step.until, Until::Left { cluster, .. } if cluster == name)
-            && matches!(step.action, Action::Execute { .. })
-    });
-    leaves.next().is_some()
+    leavings(plan, name).iter().any(|id| matches!(plan.steps[id].action, Action::Execute { .. }))
 }

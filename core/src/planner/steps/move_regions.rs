@@ -11,7 +11,7 @@ use db_engine::placement::fill::{Outcome, fill};
 use db_engine::placement::layout::{Duty, Layout};
 
 use crate::desired::{DesiredCluster, DesiredPool};
-use crate::object::{Kind, ObjectKey};
+use crate::object::ObjectKey;
 use crate::observed::DatabaseView;
 use crate::plan::region_impact::Moving;
 use crate::plan::step::{Expect, Risk, Step, StepId, Until};
@@ -117,7 +117,7 @@ pub fn hindrance(
         let status = topology.members.get(address).map_or("away", |member| &member.status);
         return Some(format!("{} is {status}; plan again when it runs", host(address)));
     }
-    let altered = plan.steps.values().find_map(|step| match &step.until {
+    let altered = plan.steps_about([name]).into_iter().find_map(|(_, step)| match &step.until {
         Until::Shown { cluster, fact: Fact::Has { database, replicas, .. } } if cluster == name => {
             let seen = topology.databases.get(database)?;
             (seen.replicas != *replicas).then_some(database)
@@ -295,11 +295,7 @@ pub fn begin(
 /// What comes last of all that is done to a cluster's members, their volumes and databases: nothing moves beside it.
 pub fn all_else(plan: &PlanDraft, name: &str, cluster: &DesiredCluster) -> BTreeSet<StepId> {
     let is_its = |key: &ObjectKey| {
-        let set = match key.kind {
-            Kind::Pod => key.set_of_pod(),
-            Kind::PersistentVolumeClaim => key.set_of_claim(),
-            _ => Some(key.clone()),
-        };
+        let set = key.stateful_set();
         cluster.pools.iter().any(|pool| set.as_ref() == Some(&pool.set))
     };
     let waits = |until: &Until| match until {
@@ -307,9 +303,9 @@ pub fn all_else(plan: &PlanDraft, name: &str, cluster: &DesiredCluster) -> BTree
         Until::Joined { cluster, .. } | Until::Shown { cluster, .. } => cluster == name,
         _ => false,
     };
-    let is_before = |step: &&Step| step.action.object().is_some_and(is_its) || waits(&step.until);
-    let earlier: BTreeSet<&StepId> =
-        plan.steps.values().filter(is_before).flat_map(|step| &step.after).collect();
-    let steps = plan.steps.iter().filter(|(id, step)| is_before(step) && !earlier.contains(id));
-    steps.map(|(id, _)| id.clone()).collect()
+    let sets = cluster.pools.iter().map(|pool| pool.set.name.as_str());
+    let mut before = plan.steps_about(sets.chain([name]));
+    before.retain(|(_, step)| step.action.object().is_some_and(is_its) || waits(&step.until));
+    let earlier: BTreeSet<&StepId> = before.iter().flat_map(|(_, step)| &step.after).collect();
+    before.iter().map(|(id, _)| *id).filter(|id| !earlier.contains(id)).cloned().collect()
 }
