@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::cluster::{Content, Role};
 use serde_json::{Value, json};
 
+use crate::desired::storage::Hosts;
 use crate::fields;
 use crate::object::{FIELD_MANAGER, Kind, ObjectKey};
 use crate::observed::{DatabaseScope, LiveObject, Memo, Observed};
@@ -37,6 +38,8 @@ pub struct Desired {
     pub tiers: BTreeMap<String, BTreeSet<ObjectKey>>,
     /// The clusters that have volumes from each tier.
     pub tier_users: BTreeMap<String, BTreeSet<String>>,
+    /// The machines that local tiers have directories on.
+    pub hosts: Hosts,
     /// Clusters by name.
     pub clusters: BTreeMap<String, DesiredCluster>,
     /// StorageClasses that must exist already, with the reclaim policy the stack counts on and
@@ -102,7 +105,9 @@ pub struct DesiredPool {
     pub claims: Vec<Content>,
     /// How long one member may take until it is ready, in seconds.
     pub ready_within_seconds: u64,
-    /// Objects that must be there before its members start.
+    /// The tiers its members have volumes from.
+    pub tiers: BTreeSet<String>,
+    /// Objects that must be there before its members start, beside those of its tiers.
     pub needs: Vec<ObjectKey>,
 }
 
@@ -193,21 +198,22 @@ pub fn lower(stack: &Stack, observed: &Observed) -> Desired {
         }
         foreign_classes.extend(storage::foreign_class(tier));
     }
+    let hosts = Hosts::of(stack, observed);
     let mut clusters = BTreeMap::new();
     let mut tier_users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for cluster in stack.clusters.values() {
         objects.extend(services::objects(stack, cluster));
         objects.extend(certificates::object(stack, observed, cluster));
         for pool in cluster.pools.values() {
-            let (key, set) = stateful_set::object(stack, observed, cluster, pool);
+            let (key, set) = stateful_set::object(stack, observed, (cluster, pool), &hosts);
             objects.insert(key, set);
             for (_, storage) in pool.storage() {
                 tier_users.entry(storage.tier.clone()).or_default().insert(cluster.name.clone());
             }
         }
-        clusters.insert(cluster.name.clone(), desired_cluster(stack, cluster, &tiers));
+        clusters.insert(cluster.name.clone(), desired_cluster(stack, cluster));
     }
-    Desired { objects, tiers, tier_users, clusters, foreign_classes, deferred }
+    Desired { objects, tiers, tier_users, hosts, clusters, foreign_classes, deferred }
 }
 
 /// The stack with the members its pools keep for now, and how many it asks for where that is less.
@@ -238,31 +244,19 @@ fn namespace(stack: &Stack) -> DesiredObject {
     DesiredObject::new(manifest, "kept on destroy".to_owned())
 }
 
-fn desired_cluster(
-    stack: &Stack,
-    cluster: &Cluster,
-    tiers: &BTreeMap<String, BTreeSet<ObjectKey>>,
-) -> DesiredCluster {
+fn desired_cluster(stack: &Stack, cluster: &Cluster) -> DesiredCluster {
     let mut pools: Vec<&Pool> = cluster.pools.values().collect();
     pools.sort_by_key(|pool| (pool.role != Role::Control, pool.name.clone()));
     DesiredCluster {
-        pools: pools.into_iter().map(|pool| desired_pool(stack, cluster, pool, tiers)).collect(),
+        pools: pools.into_iter().map(|pool| desired_pool(stack, cluster, pool)).collect(),
         database: members::database(stack, cluster),
         protect: cluster.protect,
     }
 }
 
-fn desired_pool(
-    stack: &Stack,
-    cluster: &Cluster,
-    pool: &Pool,
-    tiers: &BTreeMap<String, BTreeSet<ObjectKey>>,
-) -> DesiredPool {
+fn desired_pool(stack: &Stack, cluster: &Cluster, pool: &Pool) -> DesiredPool {
     let name = Stack::pool_name(&cluster.name, &pool.name);
-    let used = pool.storage().filter_map(|(_, storage)| tiers.get(&storage.tier));
-    let volumes_and_class: BTreeSet<&ObjectKey> = used.flatten().collect();
-    let mut needs: Vec<ObjectKey> = volumes_and_class.into_iter().cloned().collect();
-    needs.push(ObjectKey::within(Kind::Service, &stack.namespace, &name));
+    let mut needs = vec![ObjectKey::within(Kind::Service, &stack.namespace, &name)];
     needs.extend(certificates::key(stack, cluster));
     let workload = members::workload(stack, cluster, pool);
     DesiredPool {
@@ -274,6 +268,7 @@ fn desired_pool(
         addresses: members::addresses(stack, cluster, pool),
         claims: pool.storage().map(|(content, _)| content).collect(),
         ready_within_seconds: pool.ready_within_seconds,
+        tiers: pool.storage().map(|(_, storage)| storage.tier.clone()).collect(),
         needs,
     }
 }

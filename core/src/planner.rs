@@ -3,6 +3,7 @@
 pub mod limits;
 pub mod refusal;
 pub mod input;
+pub mod milestones;
 pub mod draft;
 pub mod facts;
 pub mod rules;

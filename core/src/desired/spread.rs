@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::storage::{self, hostname, hosts_in_common};
+use super::storage::{self, Hosts, hostname};
 use crate::object::{Kind, ObjectKey};
 use crate::observed::{LiveObject, Observed};
 use crate::stack::{Pool, Stack, Tier, TierKind};
@@ -12,9 +12,14 @@ use crate::stack::{Pool, Stack, Tier, TierKind};
 const PREFERRED: &str = "ScheduleAnyway";
 
 /// What a pod of a pool does that cannot be spread (`whenUnsatisfiable`).
-pub(super) fn of(stack: &Stack, observed: &Observed, pool: &Pool, set: &ObjectKey) -> &'static str {
+pub(super) fn of(
+    stack: &Stack,
+    observed: &Observed,
+    (pool, set): (&Pool, &ObjectKey),
+    hosts: &Hosts,
+) -> &'static str {
     let is_preferred = is_preferred_already(observed, set)
-        || shares_machines(stack, pool)
+        || shares_machines(stack, pool, hosts)
         || is_kept_from_volumes(observed, pool, set);
     if is_preferred { PREFERRED } else { "DoNotSchedule" }
 }
@@ -29,11 +34,10 @@ fn is_preferred_already(observed: &Observed, set: &ObjectKey) -> bool {
 
 /// Whether a pool's local tiers have fewer hosts in common than it has members: then not all can have a machine
 /// of their own, and a spread that is demanded would keep a member from coming back to its volumes.
-fn shares_machines(stack: &Stack, pool: &Pool) -> bool {
+fn shares_machines(stack: &Stack, pool: &Pool, hosts: &Hosts) -> bool {
     let is_declared = |tier: &&Tier| matches!(tier.kind, TierKind::Local(_));
     let tiers = pool.storage().filter_map(|(_, storage)| stack.storage.get(&storage.tier));
-    let hosts = hosts_in_common(tiers.filter(is_declared), &Observed::default());
-    hosts.is_some_and(|hosts| hosts.len() < pool.nodes as usize)
+    hosts.fewer_than(pool.nodes as usize, tiers.filter(is_declared)).is_some()
 }
 
 /// Whether the volumes of members are where a demanded spread lets them not come back to: on a machine that has two more

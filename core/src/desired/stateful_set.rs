@@ -6,6 +6,7 @@ use db_engine::cluster::Content;
 use db_engine::drivers::driver;
 use serde_json::{Value, json};
 
+use super::storage::Hosts;
 use super::{DesiredObject, certificates, founder, labels, members, pod, spread};
 use crate::object::{
     ANNOTATION_CALLED, ANNOTATION_CERTIFICATES, ANNOTATION_PROTECT, FIELD_MANAGER, Kind, ObjectKey,
@@ -20,13 +21,13 @@ use crate::wording::count;
 pub fn object(
     stack: &Stack,
     observed: &Observed,
-    cluster: &Cluster,
-    pool: &Pool,
+    (cluster, pool): (&Cluster, &Pool),
+    hosts: &Hosts,
 ) -> (ObjectKey, DesiredObject) {
     let name = Stack::pool_name(&cluster.name, &pool.name);
     let workload = members::workload(stack, cluster, pool);
     let key = ObjectKey::within(Kind::StatefulSet, &stack.namespace, &name);
-    let spread = spread::of(stack, observed, pool, &key);
+    let spread = spread::of(stack, observed, (pool, &key), hosts);
     let mut template = pod::template(stack, cluster, pool, &workload, spread);
     // Kubernetes keeps the account under a second name, and fills it in again where the first one is only left out.
     const ACCOUNT: &str = ".spec.template.spec.serviceAccountName";

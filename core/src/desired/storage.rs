@@ -54,17 +54,31 @@ pub fn volumes(tier: &Tier, observed: &Observed) -> Vec<LocalVolume> {
     }
 }
 
-/// The nodes a local tier has directories on, by host name.
-pub fn hosts(tier: &Tier, observed: &Observed) -> BTreeSet<String> {
-    volumes(tier, observed).into_iter().map(|volume| volume.node).collect()
-}
+/// The host names of the nodes that each local tier has directories on.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Hosts(BTreeMap<String, BTreeSet<String>>);
 
-/// The nodes that all of these tiers have directories on; `None`: there are no tiers.
-pub fn hosts_in_common<'a>(
-    tiers: impl Iterator<Item = &'a Tier>,
-    observed: &Observed,
-) -> Option<BTreeSet<String>> {
-    tiers.map(|tier| hosts(tier, observed)).reduce(|all, more| &all & &more)
+impl Hosts {
+    pub(super) fn of(stack: &Stack, observed: &Observed) -> Self {
+        let mut hosts: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for tier in stack.storage.values().filter(|tier| tier.is_local()) {
+            let nodes = volumes(tier, observed).into_iter().map(|volume| volume.node);
+            hosts.entry(tier.name.clone()).or_default().extend(nodes);
+        }
+        Self(hosts)
+    }
+
+    /// How many nodes all of these local tiers have directories on, if there are tiers, and fewer nodes than members.
+    pub fn fewer_than<'a>(
+        &self,
+        members: usize,
+        tiers: impl Iterator<Item = &'a Tier>,
+    ) -> Option<usize> {
+        let all: Vec<&BTreeSet<String>> = tiers.filter_map(|it| self.0.get(&it.name)).collect();
+        let fewest = all.iter().min_by_key(|hosts| hosts.len())?;
+        let common = fewest.iter().filter(|host| all.iter().all(|hosts| hosts.contains(*host)));
+        Some(common.take(members).count()).filter(|common| *common < members)
+    }
 }
 
 /// The name volumes know a node by.

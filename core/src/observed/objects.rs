@@ -1,6 +1,6 @@
 //! The objects of a look, with an index: a question about one cluster or one claim does not pass all objects.
 
-use std::collections::{BTreeMap, btree_map};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::{Deref, DerefMut};
 use std::sync::OnceLock;
 
@@ -25,6 +25,7 @@ type Entries = Vec<(ObjectKey, LiveObject)>;
 struct Index {
     by_cluster: BTreeMap<String, Entries>,
     volumes_by_claim: BTreeMap<ObjectKey, Entries>,
+    claimed: BTreeSet<String>,
     nodes_by_name: BTreeMap<String, Entries>,
 }
 
@@ -43,6 +44,11 @@ impl Objects {
         claim: &ObjectKey,
     ) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
         each(self.index().volumes_by_claim.get(claim))
+    }
+
+    /// Whether a claim names a volume as its own.
+    pub fn is_claimed(&self, volume: &str) -> bool {
+        self.index().claimed.contains(volume)
     }
 
     /// The Nodes that have this as their name or as their host name.
@@ -72,6 +78,9 @@ impl Index {
             && let Some(claim) = live.claim_ref()
         {
             self.volumes_by_claim.entry(claim).or_default().push(entry());
+        }
+        if key.kind == Kind::PersistentVolumeClaim {
+            self.claimed.extend(live.text("/spec/volumeName").map(str::to_owned));
         }
         if key.kind == Kind::Node {
             let host = live.label(LABEL_HOSTNAME).filter(|host| *host != key.name);

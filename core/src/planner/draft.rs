@@ -14,6 +14,7 @@ use crate::plan::rule::Rule;
 use crate::plan::step::{Step, StepId, StepName, Until, Who};
 use crate::plan::{Blocked, Change, Conflict, PLAN_FORMAT, Plan, Purpose};
 use crate::planner::input::PlanInput;
+use crate::planner::milestones::Milestones;
 use crate::planner::refusal::Refusal;
 
 /// What has been decided so far.
@@ -27,6 +28,8 @@ pub struct PlanDraft {
     pub steps: BTreeMap<StepId, Step>,
     /// The same by the names of the clusters and StatefulSets they were about when they were added.
     subjects: BTreeMap<String, BTreeSet<StepId>>,
+    /// Names for many of them.
+    pub milestones: Milestones,
     /// Those by which databases are told something, by cluster.
     pub told: BTreeMap<String, BTreeSet<StepId>>,
     /// Those that wait until a database is at rest, by cluster.
@@ -135,6 +138,7 @@ impl PlanDraft {
     /// The plan. Edges to what needs no doing are dropped here, so that each situation may name
     /// all it comes after without asking what is in the plan.
     pub fn finish(mut self, input: &PlanInput<'_>, inventory: Inventory) -> Plan {
+        self.milestones.place(&mut self.steps);
         let ids: BTreeSet<StepId> = self.steps.keys().cloned().collect();
         for step in self.steps.values_mut() {
             step.after.retain(|before| ids.contains(before));

@@ -36,6 +36,7 @@ pub mod recycle_volume;
 pub mod label_claims;
 pub mod adopt;
 pub mod forget;
+pub mod storage_down;
 pub mod teardown;
 pub mod found;
 pub mod sequence;

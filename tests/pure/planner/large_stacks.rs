@@ -1,5 +1,7 @@
 //! What an apply asks of a world grows as its stack does and no faster; and what makes that so ends no wait too early.
 
+#[path = "../../large/local.rs"]
+mod local;
 #[path = "../../large/stacks.rs"]
 mod stacks;
 
@@ -13,6 +15,7 @@ use tsinfra::inventory::Inventory;
 use tsinfra::lock::Lock;
 use tsinfra::object::ObjectKey;
 use tsinfra::observed::{LiveObject, Observed, Scope, Version};
+use tsinfra::plan::Plan;
 use tsinfra::plan::graph::StepGraph;
 use tsinfra::plan::step::Action;
 use tsinfra::rehearsal::forecast::{self, Forecast, Play};
@@ -162,6 +165,39 @@ fn no_data_of_a_large_cluster_go_before_all_its_claims_and_its_plan_stays_small(
             .count()
     });
     assert_eq!(claims_before.collect::<Vec<_>>(), [101; 101]);
+}
+
+/// Whether each step whose name begins so comes after so many of each of some others.
+fn each_comes_after(plan: &Plan, later: &str, earlier: &[(&str, usize)]) -> bool {
+    let graph = StepGraph::of(&plan.steps);
+    assert!(graph.arrows().count() < 3 * plan.steps.len(), "no arrow from each to each");
+    let mut later = plan.steps.keys().filter(|id| id.0.starts_with(later)).peekable();
+    later.peek().is_some()
+        && later.all(|id| {
+            let all = graph.with_earlier([id]);
+            let count = |name: &str| all.iter().filter(|it| it.0.starts_with(name)).count();
+            earlier.iter().all(|(name, steps)| count(name) == *steps)
+        })
+}
+
+#[test]
+fn pools_on_a_shared_tier_start_after_all_its_volumes_and_stop_before_any_goes() {
+    let stack = super::stack(&local::shared_tier(20));
+    let world = Sandbox::in_memory();
+    world.furnish(&Prerequisites::of(&stack));
+    let made = [("delete/Job/", 140), ("create/PersistentVolume/", 140)];
+    assert!(each_comes_after(&apply_all(&world, &stack), "create/StatefulSet/", &made));
+    let stopped = [("delete/StatefulSet/", 40)];
+    assert!(each_comes_after(&destroy_all(&world, &stack), "delete/PersistentVolume/", &stopped));
+}
+
+#[test]
+fn pools_on_tiers_of_their_own_wait_for_no_other_volumes() {
+    let stack = super::stack(&local::own_tiers(20));
+    let world = Sandbox::in_memory();
+    world.furnish(&Prerequisites::of(&stack));
+    let made = [("delete/Job/", 7), ("create/PersistentVolume/", 7)];
+    assert!(each_comes_after(&plan(&world, &stack), "create/StatefulSet/", &made));
 }
 
 fn rehearsed(world: &dyn World, stack: &Stack) -> Forecast {

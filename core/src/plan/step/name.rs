@@ -92,6 +92,12 @@ pub enum StepName<'a> {
     Start(&'a ObjectKey),
     /// Waits for the work of a helper Job that is there.
     Finished(&'a ObjectKey),
+    /// Waits until the class and the volumes of a tier are there.
+    Offered(&'a str),
+    /// Waits until the directories of a tier are prepared.
+    Prepared(&'a str),
+    /// Waits until no member uses a StorageClass.
+    Unused(&'a str),
 }
 
 impl From<StepName<'_>> for StepId {
@@ -137,6 +143,9 @@ impl From<StepName<'_>> for StepId {
             StepName::Clear(job) => of("clear", job),
             StepName::Start(job) => of("start", job),
             StepName::Finished(job) => of("finished", job),
+            StepName::Offered(tier) => format!("offered/{tier}"),
+            StepName::Prepared(tier) => format!("prepared/{tier}"),
+            StepName::Unused(class) => format!("unused/{class}"),
         })
     }
 }

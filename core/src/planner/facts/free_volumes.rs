@@ -3,12 +3,13 @@
 pub mod by_machine;
 pub mod of_tier;
 pub mod spread;
+pub mod stock;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
 use crate::desired::DesiredPool;
-use crate::object::{Kind, ObjectKey};
+use crate::object::ObjectKey;
 use crate::planner::facts::free_volumes::of_tier::TierVolumes;
 use crate::planner::facts::missing_volumes::{self, IncompleteMember};
 use crate::planner::facts::{dead_member, missed_founder};
@@ -144,10 +145,9 @@ pub fn to_be_made<'a>(
 ) -> Vec<(&'a ObjectKey, &'a Value)> {
     let recycled: BTreeSet<&ObjectKey> =
         recycled(input).into_iter().map(|(volume, _)| volume).collect();
-    let volumes = pool.needs.iter().filter(|need| need.kind == Kind::PersistentVolume);
-    let is_made = |volume: &&ObjectKey| {
-        !input.observed.objects.contains_key(*volume) || recycled.contains(*volume)
-    };
-    let made = volumes.filter(is_made);
-    made.filter_map(|volume| Some((volume, &input.desired.objects.get(volume)?.manifest))).collect()
+    let volumes = pool.tiers.iter().flat_map(|tier| input.desired.volumes_of(tier));
+    let made = volumes.filter(|(volume, _)| {
+        !input.observed.objects.contains_key(volume) || recycled.contains(volume)
+    });
+    made.map(|(volume, object)| (volume, &object.manifest)).collect()
 }

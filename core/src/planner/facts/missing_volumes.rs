@@ -256,9 +256,13 @@ pub fn mounted(pod: &LiveObject, set: &ObjectKey) -> BTreeSet<Content> {
 
 /// Whether a claim has a volume, which says so a moment before the claim does.
 pub fn is_bound(input: &PlanInput<'_>, claim: &LiveObject) -> bool {
-    let mut volumes = input.observed.of_kind(Kind::PersistentVolume);
-    claim.text("/spec/volumeName").is_some()
-        || volumes.any(|(_, live)| live.text("/spec/claimRef/uid") == Some(claim.uid()))
+    let is_named = || {
+        let (namespace, name) = (claim.text("/metadata/namespace")?, claim.text("/metadata/name")?);
+        let key = ObjectKey::within(Kind::PersistentVolumeClaim, namespace, name);
+        let mut volumes = input.observed.objects.volumes_for(&key);
+        volumes.find(|(_, live)| live.text("/spec/claimRef/uid") == Some(claim.uid()))
+    };
+    claim.text("/spec/volumeName").is_some() || is_named().is_some()
 }
 
 /// Whether a claim is there, and not the stack's.

@@ -12,14 +12,15 @@ use crate::planner::input::PlanInput;
 
 /// Checks every volume the plan is to make. Those that are there already keep their members.
 pub fn check(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    let mut offers: Vec<Offer<'_>> = directories::offers_there(input).collect();
+    let mut offers = Offers::default();
+    directories::offers_there(input).for_each(|offer| offers.add(offer));
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let new = input.desired.objects.iter().filter(|(key, _)| {
         key.kind == Kind::PersistentVolume && !input.observed.objects.contains_key(key)
     });
     for (key, object) in new {
         let Some(directory) = Directory::of(&object.manifest) else { continue };
-        if let Some(other) = offers.iter().find(|other| other.directory.overlaps(&directory)) {
+        if let Some(other) = offers.overlapping(&directory) {
             offered_twice(plan, key, &directory, other);
         }
         for node in &directory.nodes {
@@ -36,7 +37,7 @@ pub fn check(input: &PlanInput<'_>, plan: &mut PlanDraft) {
                 Some(_) => {}
             }
         }
-        offers.push(Offer { name: key.to_string(), way_on: OWN_DIRECTORY.to_owned(), directory });
+        offers.add(Offer { name: key.to_string(), way_on: OWN_DIRECTORY.to_owned(), directory });
     }
     for (tier, nodes) in missing {
         let named: Vec<String> = nodes.iter().map(|node| format!("`{node}`")).collect();
@@ -47,6 +48,32 @@ pub fn check(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             "see `kubectl get nodes -L kubernetes.io/hostname`; correct the name, or add the node to \
              Kubernetes first",
         );
+    }
+}
+
+/// Offers, found by their machines.
+#[derive(Default)]
+struct Offers<'a> {
+    all: Vec<Offer<'a>>,
+    /// Places in `all`; under `None` those of offers on every machine.
+    by_node: BTreeMap<Option<&'a str>, Vec<usize>>,
+}
+
+impl<'a> Offers<'a> {
+    fn add(&mut self, offer: Offer<'a>) {
+        let nodes = &offer.directory.nodes;
+        for node in nodes.iter().copied().map(Some).chain(nodes.is_empty().then_some(None)) {
+            self.by_node.entry(node).or_default().push(self.all.len());
+        }
+        self.all.push(offer);
+    }
+
+    /// The first that overlaps a directory of a tier. Such a directory names its machine.
+    fn overlapping(&self, directory: &Directory<'a>) -> Option<&Offer<'a>> {
+        let nodes = directory.nodes.iter().copied().map(Some).chain([None]);
+        let near = nodes.filter_map(|node| self.by_node.get(&node)).flatten();
+        let first = near.filter(|place| self.all[**place].directory.overlaps(directory)).min()?;
+        self.all.get(*first)
     }
 }
 

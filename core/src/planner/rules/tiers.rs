@@ -39,7 +39,7 @@ fn check_room(input: &PlanInput<'_>, plan: &mut PlanDraft, tier: &Tier) {
 fn declares_too_few(input: &PlanInput<'_>, plan: &mut PlanDraft, tier: &Tier) -> bool {
     let TierKind::LocalOnNodes { labels, per_node, .. } = &tier.kind else { return false };
     let volumes = storage::volumes(tier, input.observed).len();
-    let pools = input.stack.clusters.values().flat_map(|cluster| cluster.pools.values());
+    let pools = free_volumes::pools_on(input, tier).map(|(declared, _)| declared);
     let asked = |pool: &Pool| pool.nodes * pool.volumes_from(&tier.name);
     let members: u32 = pools.map(asked).sum();
     let too_few = volumes < members as usize;
@@ -65,9 +65,10 @@ fn declares_too_few(input: &PlanInput<'_>, plan: &mut PlanDraft, tier: &Tier) ->
 pub fn shared_machines(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     for (declared, pool) in free_volumes::pools(input) {
         let of_pool = || free_volumes::local_storage(input, declared).map(|(_, tier)| tier);
-        let Some(machines) = storage::hosts_in_common(of_pool(), input.observed) else { continue };
-        let (machines, members) = (machines.len(), pool.addresses.len());
-        if machines < members && plan.changes.contains_key(&pool.set) {
+        let members = pool.addresses.len();
+        if plan.changes.contains_key(&pool.set)
+            && let Some(machines) = input.desired.hosts.fewer_than(members, of_pool())
+        {
             let addresses: BTreeSet<String> = of_pool()
                 .map(|tier| format!("`{}`", input.stack.tier_address(&tier.name)))
                 .collect();

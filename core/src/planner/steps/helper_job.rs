@@ -62,7 +62,7 @@ impl Helper<'_> {
     /// has left is taken up: it is the very same, since its name is made from all it is.
     pub fn steps(&self, input: &PlanInput<'_>, plan: &mut PlanDraft) -> StepId {
         let job = self.job;
-        let left = ours(input).find(|(key, _)| *key == job).map(|(_, live)| live);
+        let left = input.observed.objects.get(job).filter(|live| is_ours(input, job, live));
         let is = |condition: &str| left.is_some_and(|live| job::is(&live.value, condition));
         match left {
             Some(live) if live.is_leaving() || is("Failed") => {
@@ -183,11 +183,13 @@ pub fn leftovers(input: &PlanInput<'_>, plan: &mut PlanDraft, wanted: &BTreeSet<
 fn ours<'a>(
     input: &PlanInput<'a>,
 ) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+    let input = *input;
+    input.observed.of_kind(Kind::Job).filter(move |(key, live)| is_ours(&input, key, live))
+}
+
+fn is_ours(input: &PlanInput<'_>, job: &ObjectKey, live: &LiveObject) -> bool {
     let stack = input.stack;
-    input.observed.of_kind(Kind::Job).filter(move |(key, live)| {
-        live.bears_the_name_of(&stack.name, &stack.namespace, key)
-            && live.label(LABEL_TASK).is_some()
-    })
+    live.bears_the_name_of(&stack.name, &stack.namespace, job) && live.label(LABEL_TASK).is_some()
 }
 
 /// Removes a helper that is there, by its uid.

@@ -8,7 +8,7 @@ use crate::desired::preparation::{self, Preparation};
 use crate::object::{Kind, ObjectKey};
 use crate::plan::Operation;
 use crate::plan::job::Directory;
-use crate::plan::step::{Action, Risk, Step, StepId};
+use crate::plan::step::{Action, Risk, Step, StepId, StepName};
 use crate::planner::draft::{PlanDraft, create_id, settled};
 use crate::planner::input::PlanInput;
 use crate::planner::steps::helper_job::{Helper, admitted};
@@ -65,9 +65,15 @@ fn helper<'a>(input: &PlanInput<'_>, preparation: &'a Preparation) -> Helper<'a>
 /// No member of a cluster starts, or is started anew, before all directories its cluster is to get are
 /// prepared: one that is not fit is to be known while there is nothing to take back.
 fn hold_members(input: &PlanInput<'_>, plan: &mut PlanDraft, lasts: &BTreeMap<&ObjectKey, StepId>) {
+    for (tier, objects) in &input.desired.tiers {
+        let title = format!("wait for the directories of `{}`", input.stack.tier_address(tier));
+        let after = objects.iter().filter_map(|key| lasts.get(key)).cloned().collect();
+        let because = "no member starts before all are fit";
+        plan.milestones.add(StepName::Prepared(tier).into(), title, because, after);
+    }
     for cluster in input.desired.clusters.values() {
-        let needs = cluster.pools.iter().flat_map(|pool| &pool.needs);
-        let before: BTreeSet<StepId> = needs.filter_map(|key| lasts.get(key)).cloned().collect();
+        let tiers = cluster.pools.iter().flat_map(|pool| &pool.tiers);
+        let before: BTreeSet<StepId> = tiers.map(|tier| StepName::Prepared(tier).into()).collect();
         for id in cluster.pools.iter().flat_map(|pool| settled(&pool.set)) {
             if let Some(step) = plan.steps.get_mut(&id) {
                 step.after.extend(before.iter().cloned());

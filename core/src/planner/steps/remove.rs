@@ -2,17 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
-use crate::object::{Kind, ObjectKey, at, claim_templates};
+use crate::object::{Kind, ObjectKey};
 use crate::observed::LiveObject;
 use crate::plan::step::{Action, Expect, Risk, Step, StepId, Until};
 use crate::plan::{Change, Operation};
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::directories::Directory;
-use crate::planner::facts::ownership;
-use crate::planner::input::PlanInput;
-use crate::planner::limits::{FREE_SECONDS, STOP_SECONDS_MIN};
+use crate::planner::limits::STOP_SECONDS_MIN;
 
 /// When a deletion is done. Claims, volumes, and Services with a load balancer behind them, are held
 /// back by their controllers until what they stand for is gone; other kinds go when they are told.
@@ -33,60 +29,6 @@ fn describe(key: &ObjectKey, live: &LiveObject) -> String {
         (Kind::StatefulSet, Some(members), _) => format!("{members} members stop"),
         (_, _, Some(size)) => size.to_owned(),
         _ => String::new(),
-    }
-}
-
-/// Classes go once no claim is left to use them, and stay while others do; volumes of ours go only if they never held data.
-pub fn storage_down(
-    input: &PlanInput<'_>,
-    plan: &mut PlanDraft,
-    (key, live): (&ObjectKey, &LiveObject),
-    because: &str,
-) {
-    if key.kind == Kind::StorageClass
-        && let Some(claim) = claim_of_others(input, &key.name)
-    {
-        let why = format!("{claim}, which is not part of this stack, uses it");
-        keep(plan, key, live, &why);
-        return;
-    }
-    let phase = live.text("/status/phase").unwrap_or("Available");
-    let claimed = live.value.pointer("/spec/claimRef").is_some();
-    if key.kind == Kind::PersistentVolume && (claimed || phase == "Failed") {
-        let why = if phase == "Bound" { "a claim uses it" } else { "it may hold data" };
-        keep(plan, key, live, &format!("its tier says retain, and {why}"));
-        return;
-    }
-    let class = match key.kind {
-        Kind::StorageClass => Some(key.name.as_str()),
-        _ => live.text("/spec/storageClassName"),
-    };
-    let ends_its_use = |step: &Step| match &step.until {
-        Until::PodsGone { object } => has_class(input, object, class),
-        _ => step.action.object().is_some_and(|object| {
-            (object.kind == Kind::PersistentVolumeClaim || step.risk == Risk::Deletes)
-                && has_class(input, object, class)
-        }),
-    };
-    let users = plan.steps.iter().filter(|(_, step)| ends_its_use(step));
-    let claims_gone: BTreeSet<StepId> = users.map(|(id, _)| id.clone()).collect();
-    delete(plan, key, live, because, claims_gone, removed(key, live), FREE_SECONDS);
-}
-
-/// Whether a claim or a volume is of a class, or the members of a StatefulSet have such claims.
-fn has_class(input: &PlanInput<'_>, object: &ObjectKey, class: Option<&str>) -> bool {
-    // Of members without their StatefulSet nobody knows.
-    let Some(live) = input.observed.objects.get(object) else {
-        return object.kind == Kind::StatefulSet;
-    };
-    match object.kind {
-        Kind::PersistentVolumeClaim | Kind::PersistentVolume => {
-            live.text("/spec/storageClassName") == class
-        }
-        Kind::StatefulSet => claim_templates(&live.value).iter().any(|template| {
-            at(template, "/spec/storageClassName").and_then(Value::as_str) == class
-        }),
-        _ => false,
     }
 }
 
@@ -164,21 +106,4 @@ pub fn force_delete_pod(
     };
     plan.step(delete_id(pod), step);
     delete_id(pod)
-}
-
-/// A claim of somebody else that has its volume by a class, or waits for one.
-fn claim_of_others(input: &PlanInput<'_>, class: &str) -> Option<ObjectKey> {
-    let is_of_others = |claim: &ObjectKey| match input.observed.objects.get(claim) {
-        Some(live) => !ownership::is_ours(input.stack, input.observed, claim, live),
-        // All that is in the stack's own namespace was looked at.
-        None => claim.namespace.as_ref() != Some(&input.stack.namespace),
-    };
-    let has_class = |live: &LiveObject| live.text("/spec/storageClassName") == Some(class);
-    let volumes = input.observed.of_kind(Kind::PersistentVolume);
-    let bound = volumes
-        .filter(|(_, live)| has_class(live) && live.text("/status/phase") == Some("Bound"))
-        .filter_map(|(_, live)| live.claim_ref());
-    let claims = input.observed.of_kind(Kind::PersistentVolumeClaim);
-    let there = claims.filter(|(_, live)| has_class(live)).map(|(claim, _)| claim.clone());
-    bound.chain(there).find(is_of_others)
 }

@@ -145,10 +145,12 @@ fn those_to_come(
     let made: BTreeSet<StepId> = wanted.iter().map(create_id).collect();
     for id in lost.cluster.pools.iter().flat_map(|pool| settled(&pool.set)) {
         if let Some(step) = plan.steps.get_mut(&id) {
+            plan.milestones.spell_out(&mut step.after);
             step.after.retain(|before| !made.contains(before));
         }
     }
-    let needs = lost.pool.needs.iter().filter(|need| !wanted.contains(*need));
+    let of_tiers = lost.pool.tiers.iter().filter_map(|tier| input.desired.tiers.get(tier));
+    let needs = of_tiers.flatten().chain(&lost.pool.needs).filter(|need| !wanted.contains(*need));
     let needs: BTreeSet<StepId> = needs.flat_map(settled).collect();
     // A set that is to shrink does so afterwards.
     let update = plan.steps.get_mut(&update_id(set));

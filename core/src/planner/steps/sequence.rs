@@ -7,7 +7,7 @@ use db_engine::cluster::Role;
 use crate::desired::{DesiredCluster, DesiredPool};
 use crate::fields;
 use crate::object::ObjectKey;
-use crate::plan::step::{Action, Expect, Risk, Step, StepId, Until};
+use crate::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
 use crate::plan::{Change, Operation};
 use crate::planner::draft::{PlanDraft, create_id, join_id, ready_id, settled, update_id};
 use crate::planner::facts::differences::restarts_members;
@@ -33,6 +33,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     for (key, change) in plain {
         let until = Until::Accepted;
         add(input, plan, &key, &change, helper_job::after_namespace(&key), until, PROMPT_SECONDS);
+    }
+    for (tier, objects) in &input.desired.tiers {
+        let title = format!("wait for the volumes of `{}`", input.stack.tier_address(tier));
+        let (id, after) = (StepName::Offered(tier).into(), objects.iter().flat_map(settled));
+        plan.milestones.add(id, title, "members of many pools start on them", after.collect());
     }
     for (name, cluster) in &input.desired.clusters {
         change_database::login(input, plan, name, cluster);
@@ -124,7 +129,7 @@ fn pools(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, cluster: &Desi
             after.extend(settled(&other.set));
             after.insert(join_id(name, &other.name));
         }
-        after.extend(pool.needs.iter().filter(|_| !at_once).flat_map(settled));
+        after.extend(needs(pool).filter(|_| !at_once));
         after.extend(helper_job::after_namespace(&pool.set));
         if members::shrinks(input, pool) {
             after.extend(waits::told(plan, name));
@@ -140,6 +145,12 @@ fn pools(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, cluster: &Desi
     if at_once {
         restart_together::join_together(plan, name, cluster);
     }
+}
+
+/// The steps that bring what must be there before the members of a pool start.
+pub fn needs(pool: &DesiredPool) -> impl Iterator<Item = StepId> {
+    let tiers = pool.tiers.iter().map(|tier| StepName::Offered(tier).into());
+    pool.needs.iter().flat_map(settled).chain(tiers)
 }
 
 fn changes_by(plan: &PlanDraft, set: &ObjectKey, operation: Operation) -> bool {

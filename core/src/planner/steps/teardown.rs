@@ -12,8 +12,8 @@ use crate::planner::facts::{durations, orphans, ownership, retired_pools};
 use crate::planner::input::PlanInput;
 use crate::planner::limits::{FREE_SECONDS, PROMPT_SECONDS, STOP_SECONDS_MIN};
 use crate::planner::rules::{consent, loss};
-use crate::planner::steps::purge_data;
-use crate::planner::steps::remove::{delete, removed, storage_down};
+use crate::planner::steps::remove::{delete, removed};
+use crate::planner::steps::{purge_data, storage_down};
 use crate::stack::Stack;
 
 /// Why everything goes when a whole stack does.
@@ -38,9 +38,7 @@ pub fn everything(input: &PlanInput<'_>, plan: &mut PlanDraft) {
                 && matches!(key.kind, Kind::StorageClass | Kind::PersistentVolume)
         })
         .collect();
-    for (key, live) in leftovers {
-        storage_down(input, plan, (key, live), THE_STACK_GOES);
-    }
+    storage_down::steps(input, plan, &leftovers, THE_STACK_GOES);
 }
 
 /// Takes down what the stack owns but declares no more. A whole cluster goes only with consent.
@@ -68,11 +66,10 @@ pub fn what_the_stack_dropped(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let of_the_stack = |(key, live): &(&ObjectKey, &LiveObject)| {
         gone(live).is_none() && !is_held_for_a_claim(key, live)
     };
+    let mut storage = Vec::new();
     for (key, live) in dropped.into_iter().filter(of_the_stack) {
         match key.kind {
-            Kind::StorageClass | Kind::PersistentVolume => {
-                storage_down(input, plan, (key, live), because)
-            }
+            Kind::StorageClass | Kind::PersistentVolume => storage.push((key, live)),
             // `steps::retire_pool` has taken its members away before, or refused to.
             Kind::StatefulSet => {}
             Kind::Service if retired_pools::is_of_members(input, key) => {}
@@ -87,6 +84,7 @@ pub fn what_the_stack_dropped(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             ),
         }
     }
+    storage_down::steps(input, plan, &storage, because);
 }
 
 /// Members, then what is around them, then the claims.

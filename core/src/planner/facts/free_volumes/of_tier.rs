@@ -1,10 +1,9 @@
 //! The volumes of one tier: which are free, which still have data of claims that are gone, and who needs one.
 
-use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use crate::desired::DesiredPool;
-use crate::object::{Kind, ObjectKey};
+use crate::object::ObjectKey;
 use crate::observed::LiveObject;
 use crate::planner::facts::free_volumes::{by_machine, needs_a_volume, of_members, pools_on};
 use crate::planner::facts::{dead_member, directories, machines, recycling};
@@ -33,10 +32,6 @@ impl<'a> TierVolumes<'a> {
         let mut needed: BTreeSet<ObjectKey> =
             all.iter().filter(|claim| needs_a_volume(input, claim)).cloned().collect();
         let of_tier = input.desired.volumes_of(&tier.name);
-        let named: LazyCell<BTreeSet<&str>, _> = LazyCell::new(|| {
-            let claims = input.observed.of_kind(Kind::PersistentVolumeClaim);
-            claims.filter_map(|(_, claim)| claim.text("/spec/volumeName")).collect()
-        });
         let (mut free, mut released, mut away) = (Vec::new(), Vec::new(), Vec::new());
         for (key, object) in of_tier {
             let live = input.observed.objects.get(key);
@@ -60,7 +55,7 @@ impl<'a> TierVolumes<'a> {
                     away.push(key);
                 }
                 // It was deleted from under its claim, whose member still writes to its directory.
-                None if named.contains(key.name.as_str()) => {}
+                None if input.observed.objects.is_claimed(&key.name) => {}
                 // Somebody has set it aside for a claim that does not ask for it now.
                 _ if live
                     .and_then(LiveObject::claim_ref)
@@ -74,8 +69,11 @@ impl<'a> TierVolumes<'a> {
     /// The released volumes that are made anew for the members that lack one: the first of those the user
     /// consents to. Where members need others on the same machine, that counts, too.
     pub fn recycled(&self, input: &PlanInput<'_>, tier: &Tier) -> Vec<&'a ObjectKey> {
-        let mut consented = self.fit(input, tier);
-        consented.retain(|key| input.consents.contains(&key.to_string()));
+        let mut consented = self.released.clone();
+        consented.retain(|key| {
+            input.consents.contains(&key.to_string())
+                && recycling::unfit(input, tier, key).is_none()
+        });
         if consented.is_empty() {
             return consented;
         }
