@@ -2,6 +2,9 @@
 //! Each figure is of the whole program, and stands beside its ratio to the row above.
 #![expect(clippy::print_stdout, reason = "a bench reports")]
 
+#[path = "../tests/large/local.rs"]
+#[expect(dead_code, reason = "tests take other stacks of it, too")]
+mod local;
 #[path = "../tests/large/stacks.rs"]
 mod stacks;
 #[path = "../tests/large/usage.rs"]
@@ -15,6 +18,8 @@ const OBJECTS_A_MEMBER: usize = 3;
 const OBJECTS_A_CLUSTER: usize = 25;
 /// IoTDB lists no more than 10,000 members in one answer.
 const ONE_CLUSTER_MAX: usize = 25_000;
+/// The state of a stack has no room for many more local volumes.
+const LOCAL_MAX: usize = 20_000;
 /// Members of a pool at most.
 const POOL: usize = 1_000;
 
@@ -41,8 +46,11 @@ fn main() {
     table("many clusters", &sizes, |objects| {
         stacks::clusters(objects / OBJECTS_A_CLUSTER, &[5], 0)
     });
-    let sizes: Vec<usize> = sizes.iter().map(|size| ONE_CLUSTER_MAX.min(*size)).collect();
-    table("one cluster", &sizes, |objects| {
+    let up_to = |most: usize| sizes.iter().map(|size| most.min(*size)).collect::<Vec<usize>>();
+    table("many clusters on a local tier", &up_to(LOCAL_MAX), |objects| {
+        local::shared_tier(objects / OBJECTS_A_CLUSTER)
+    });
+    table("one cluster", &up_to(ONE_CLUSTER_MAX), |objects| {
         let members = objects / OBJECTS_A_MEMBER;
         let pools = (0..members).step_by(POOL).map(|first| POOL.min(members - first));
         stacks::clusters(1, &pools.collect::<Vec<_>>(), 0)
