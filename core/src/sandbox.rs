@@ -139,13 +139,15 @@ impl Sandbox {
         }
     }
 
-    /// Sees to it that there is what a stack expects to find on a real cluster.
-    pub fn furnish(&self, prerequisites: &Prerequisites) {
+    /// Sees to it that there is what a stack expects to find on a real cluster; whether something was lacking.
+    pub fn furnish(&self, prerequisites: &Prerequisites) -> bool {
         let before = self.cluster.borrow().revision;
         prerequisites::bring(&mut self.cluster.borrow_mut(), prerequisites);
-        if self.cluster.borrow().revision != before {
+        let was_lacking = self.cluster.borrow().revision != before;
+        if was_lacking {
             self.save_quietly();
         }
+        was_lacking
     }
 
     /// Does anything to the world behind tsinfra's back, for tests and rehearsals.

@@ -78,7 +78,11 @@ pub(super) fn run(
         (_, true) => Purpose::Refresh,
         _ => Purpose::Apply,
     };
-    let world = worlds::of(&source.stack, worlds::Purpose::Look, screen)?;
+    let opened_to = match options.out {
+        Some(_) => worlds::Purpose::SavePlan,
+        None => worlds::Purpose::Look,
+    };
+    let world = worlds::of(&source.stack, opened_to, screen)?;
     let consents = &options.consent.addresses;
     let selection = options.selection.all();
     let plan = planning::runtime()?.block_on(async {

@@ -37,6 +37,8 @@ impl Drop for AnyWorld {
 pub(super) enum Purpose {
     /// Nothing is written.
     Look,
+    /// Nothing is written but the machines and classes that a sandbox gets for a stack: a saved plan is applied without its stack.
+    SavePlan,
     /// Things are written; no other tsinfra may write to the same sandbox meanwhile.
     Act,
 }
@@ -58,12 +60,14 @@ pub(super) fn open(
         Connection::Sandbox => {
             let folder = Path::new(SANDBOX_FOLDER);
             let opened = match purpose {
-                Purpose::Look => Sandbox::read_only(folder),
+                Purpose::Look | Purpose::SavePlan => Sandbox::read_only(folder),
                 Purpose::Act => Sandbox::open(folder),
             };
             let sandbox = opened.map_err(|error| Failure::plain(with_causes(&error)))?;
-            if let Some(stack) = stack {
-                sandbox.furnish(&Prerequisites::of(stack));
+            let was_lacking = stack.is_some_and(|stack| sandbox.furnish(&Prerequisites::of(stack)));
+            if was_lacking && purpose == Purpose::SavePlan {
+                drop(open(connection, stack, Purpose::Act, screen)?);
+                return open(connection, stack, Purpose::Look, screen);
             }
             Ok(AnyWorld::Sandbox(Box::new(sandbox)))
         }

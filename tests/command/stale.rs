@@ -26,6 +26,18 @@ fn a_stack_that_was_changed_since_makes_its_saved_plan_stale() {
     assert!(err(&done).contains("stack.toml cannot be read here"), "{}", err(&done));
 }
 
+#[test]
+fn a_saved_plan_finds_the_machines_that_the_sandbox_got_for_its_stack() {
+    let folder = folder();
+    let text = std::fs::read_to_string(stack("iotdb-local")).expect("a shipped stack");
+    let text = text.replace("worker-", "rack-");
+    std::fs::write(folder.path().join("stack.toml"), text).expect("written");
+    let planned = run(folder.path(), &["plan", "--sandbox", "--out", "plan.json"]);
+    assert_eq!(planned.status.code(), Some(0), "{}", err(&planned));
+    let done = run(folder.path(), &["apply", "plan.json"]);
+    assert_eq!(done.status.code(), Some(0), "{}", err(&done));
+}
+
 /// Notepad and git write what they were given again in their own way; it says the same.
 #[test]
 fn a_plan_and_its_stack_may_be_saved_again_by_an_editor() {
