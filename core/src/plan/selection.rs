@@ -361,6 +361,10 @@ impl Selection {
                 waits.map(|(id, _)| id.clone()).collect()
             });
         }
+        // A wait for other steps alone is there for those that come after it.
+        let awaited: BTreeSet<&StepId> = kept.iter().flat_map(|id| &steps[id].after).collect();
+        let is_idle = |step: &Step| step.action == Action::Await && step.until == Until::Accepted;
+        kept.retain(|id| awaited.contains(id) || !is_idle(&steps[id]));
         kept
     }
 

@@ -15,12 +15,14 @@ use tsinfra::inventory::Inventory;
 use tsinfra::lock::Lock;
 use tsinfra::object::ObjectKey;
 use tsinfra::observed::{LiveObject, Observed, Scope, Version};
-use tsinfra::plan::Plan;
 use tsinfra::plan::graph::StepGraph;
+use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::Action;
+use tsinfra::plan::{Plan, Purpose};
 use tsinfra::rehearsal::forecast::{self, Forecast, Play};
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Stack;
+use tsinfra::survey::{self, Request};
 use tsinfra::world::{Refused, Unseen, World};
 
 use super::{apply_all, block_on, destroy_all, destruction, plan, run_until};
@@ -189,6 +191,22 @@ fn pools_on_a_shared_tier_start_after_all_its_volumes_and_stop_before_any_goes()
     assert!(each_comes_after(&apply_all(&world, &stack), "create/StatefulSet/", &made));
     let stopped = [("delete/StatefulSet/", 40)];
     assert!(each_comes_after(&destroy_all(&world, &stack), "delete/PersistentVolume/", &stopped));
+}
+
+#[test]
+fn a_part_of_a_plan_waits_for_a_shared_tier_only_if_a_pool_of_it_starts() {
+    let stack = super::stack(&local::shared_tier(20));
+    let world = Sandbox::in_memory();
+    world.furnish(&Prerequisites::of(&stack));
+    let request = Request { stack: &stack, digest: "", purpose: Purpose::Apply, consents: &[] };
+    for (target, waits) in [("cluster.c3", true), ("storage.disk", false)] {
+        let targets = vec![target.parse().expect("an address")];
+        let selection = Selection { targets, excludes: Vec::new() };
+        let plan = block_on(survey::part(&world, &request, &selection)).expect("a plan");
+        let count = |name: &str| plan.steps.keys().filter(|id| id.0.starts_with(name)).count();
+        let found = ["create/PersistentVolume/", "volumes/disk", "directories/disk"].map(count);
+        assert_eq!(found, [140, waits.into(), waits.into()], "{target}");
+    }
 }
 
 #[test]

@@ -93,11 +93,11 @@ pub enum StepName<'a> {
     /// Waits for the work of a helper Job that is there.
     Finished(&'a ObjectKey),
     /// Waits until the class and the volumes of a tier are there.
-    Offered(&'a str),
+    Volumes(&'a str),
     /// Waits until the directories of a tier are prepared.
-    Prepared(&'a str),
-    /// Waits until no member uses a StorageClass.
-    Unused(&'a str),
+    Directories(&'a str),
+    /// Waits for the steps by which members stop using a StorageClass.
+    Users(&'a str),
 }
 
 impl From<StepName<'_>> for StepId {
@@ -143,9 +143,9 @@ impl From<StepName<'_>> for StepId {
             StepName::Clear(job) => of("clear", job),
             StepName::Start(job) => of("start", job),
             StepName::Finished(job) => of("finished", job),
-            StepName::Offered(tier) => format!("offered/{tier}"),
-            StepName::Prepared(tier) => format!("prepared/{tier}"),
-            StepName::Unused(class) => format!("unused/{class}"),
+            StepName::Volumes(tier) => format!("volumes/{tier}"),
+            StepName::Directories(tier) => format!("directories/{tier}"),
+            StepName::Users(class) => format!("users/{class}"),
         })
     }
 }

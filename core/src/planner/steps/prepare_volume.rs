@@ -69,11 +69,12 @@ fn hold_members(input: &PlanInput<'_>, plan: &mut PlanDraft, lasts: &BTreeMap<&O
         let title = format!("wait for the directories of `{}`", input.stack.tier_address(tier));
         let after = objects.iter().filter_map(|key| lasts.get(key)).cloned().collect();
         let because = "no member starts before all are fit";
-        plan.milestones.add(StepName::Prepared(tier).into(), title, because, after);
+        plan.milestones.add(StepName::Directories(tier).into(), title, because, after);
     }
     for cluster in input.desired.clusters.values() {
         let tiers = cluster.pools.iter().flat_map(|pool| &pool.tiers);
-        let before: BTreeSet<StepId> = tiers.map(|tier| StepName::Prepared(tier).into()).collect();
+        let before: BTreeSet<StepId> =
+            tiers.map(|tier| StepName::Directories(tier).into()).collect();
         for id in cluster.pools.iter().flat_map(|pool| settled(&pool.set)) {
             if let Some(step) = plan.steps.get_mut(&id) {
                 step.after.extend(before.iter().cloned());

@@ -36,7 +36,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     }
     for (tier, objects) in &input.desired.tiers {
         let title = format!("wait for the volumes of `{}`", input.stack.tier_address(tier));
-        let (id, after) = (StepName::Offered(tier).into(), objects.iter().flat_map(settled));
+        let (id, after) = (StepName::Volumes(tier).into(), objects.iter().flat_map(settled));
         plan.milestones.add(id, title, "members of many pools start on them", after.collect());
     }
     for (name, cluster) in &input.desired.clusters {
@@ -149,7 +149,7 @@ fn pools(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, cluster: &Desi
 
 /// The steps that bring what must be there before the members of a pool start.
 pub fn needs(pool: &DesiredPool) -> impl Iterator<Item = StepId> {
-    let tiers = pool.tiers.iter().map(|tier| StepName::Offered(tier).into());
+    let tiers = pool.tiers.iter().map(|tier| StepName::Volumes(tier).into());
     pool.needs.iter().flat_map(settled).chain(tiers)
 }
 

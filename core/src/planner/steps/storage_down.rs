@@ -41,16 +41,21 @@ pub fn steps(
             let why = if phase == "Bound" { "a claim uses it" } else { "it may hold data" };
             keep(plan, key, live, &format!("its tier says retain, and {why}"));
         } else {
-            let unused = [StepName::Unused(class).into()].into();
-            delete(plan, key, live, because, unused, removed(key, live), FREE_SECONDS);
+            let users = [StepName::Users(class).into()].into();
+            delete(plan, key, live, because, users, removed(key, live), FREE_SECONDS);
             classes.insert(class);
         }
     }
     for class in classes {
         let mut after = by_class.remove(class).unwrap_or_default();
         after.extend(of_any_class.iter().cloned());
-        let title = format!("wait until no member uses StorageClass/{class}");
-        plan.milestones.add(StepName::Unused(class).into(), title, "its volumes go last", after);
+        let title = format!("wait for the members that stop using StorageClass/{class}");
+        plan.milestones.add(
+            StepName::Users(class).into(),
+            title,
+            "no volume goes while they may take it",
+            after,
+        );
     }
 }
 
