@@ -52,6 +52,7 @@ mod sketch;
 mod stale;
 mod waits;
 mod watched;
+mod without_voters;
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -214,7 +214,7 @@ pub(super) async fn converge(scene: &Scene, trial: &Trial<'_>, executor: &impl E
         match end {
             Some(Ok((plan, None))) if plan.blocked.is_empty() => return rerun,
             Some(Ok((plan, None))) => {
-                if plan.blocked.iter().all(|entry| is_honest_end(trial, entry.rule)) {
+                if plan.blocked.iter().all(|entry| is_honest_end(trial, &plan, entry.rule)) {
                     return rerun;
                 }
                 last = format!("blocked: {:?}", plan.blocked);
@@ -239,10 +239,14 @@ pub(super) async fn converge(scene: &Scene, trial: &Trial<'_>, executor: &impl E
 /// has the volume another one needs; a member whose set was taken away is replaced only once that is back; a pool
 /// that ends and whose set was deleted with its members is put back first; a Service that is another's now is
 /// left to them, and another database is looked at by people. A member that was lost while its set was away is
-/// brought back by the stack as it was, before its set may restart anybody.
-fn is_honest_end(trial: &Trial<'_>, rule: Rule) -> bool {
+/// brought back by the stack as it was, before its set may restart anybody. Where a replacement waits for a set that was deleted, that
+/// set comes back by `--target`, while the restart of the lost member's pool is refused.
+fn is_honest_end(trial: &Trial<'_>, plan: &Plan, rule: Rule) -> bool {
     let happened = |wanted: &Fault| trial.faults.values().any(|fault| fault == wanted);
-    if rule == Rule::Quorum && happened(&Fault::SetOrphaned) && happened(&Fault::PodDeleted) {
+    let was_lost = happened(&Fault::SetOrphaned) && happened(&Fault::PodDeleted);
+    let is_unreplaced =
+        happened(&Fault::SetDeleted) && plan.blocked.iter().any(|it| it.rule == Rule::Replace);
+    if rule == Rule::Quorum && (was_lost || is_unreplaced && happened(&Fault::Autoscaled)) {
         return true;
     }
     trial.faults.values().any(|fault| {

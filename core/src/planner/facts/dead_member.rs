@@ -50,8 +50,10 @@ impl<'a> DeadMember<'a> {
     pub fn standing(&self, input: &PlanInput<'a>) -> Result<Standing<'a>, Refusal> {
         let topology = match input.observed.databases.get(self.name) {
             Some(DatabaseView::Seen(topology)) => topology,
-            Some(DatabaseView::Unreachable { why }) => return Err(unheard(why)),
-            Some(DatabaseView::Absent) | None => return Err(unheard("no member is ready")),
+            Some(DatabaseView::Unreachable { why }) => return Err(self.unheard(input, why)),
+            Some(DatabaseView::Absent) | None => {
+                return Err(self.unheard(input, "no member is ready"));
+            }
         };
         let pod = input.observed.objects.get(&self.pod);
         let live = input.observed.objects.get(&self.claim());
@@ -110,6 +112,21 @@ impl<'a> DeadMember<'a> {
         Ok(Standing::Lost(DueWork { told, claims, pod: pod.filter(|_| !is_new) }))
     }
 
+    /// Why nobody is given up while the database is silent. A plain apply may be refused for this very member, and so bring no voters back.
+    fn unheard(&self, input: &PlanInput<'_>, why: &str) -> Refusal {
+        let mut voters = self.cluster.pools.iter().filter(|pool| pool.role == Role::Control);
+        let help = match voters.find(|pool| !input.observed.objects.contains_key(&pool.set)) {
+            Some(pool) => format!(
+                "{} is gone: first run `tsinfra apply STACK --target {}`",
+                pool.set,
+                input.stack.pool_address(self.name, &pool.name)
+            ),
+            None => "get the database to answer first".to_owned(),
+        };
+        let reason = "while the database does not answer, nobody knows what would be lost";
+        Refusal::new(format!("{reason}: {why}"), help)
+    }
+
     /// How the database is told to give it up, or why that may not be.
     fn given_up(
         &self,
@@ -117,7 +134,7 @@ impl<'a> DeadMember<'a> {
         topology: &Topology,
     ) -> Result<ForcedRemoval, Refusal> {
         let cluster = input.stack.clusters.get(self.name);
-        let cluster = cluster.ok_or_else(|| unheard("its cluster is not declared"))?;
+        let cluster = cluster.ok_or_else(|| self.unheard(input, "its cluster is not declared"))?;
         let there = facts::members::with_those_to_come(input, [self.pool], topology);
         forced_removal(input, cluster, &there, &self.address)
     }
@@ -224,13 +241,6 @@ pub enum Standing<'a> {
     Lives,
     /// It was, and the empty one in its place is on its way.
     Comes,
-}
-
-fn unheard(why: &str) -> Refusal {
-    Refusal::new(
-        format!("while the database does not answer, nobody knows what would be lost: {why}"),
-        "get the database to answer first",
-    )
 }
 
 /// Whether a claim is of a member that is given up, with what is on it.
