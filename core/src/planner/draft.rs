@@ -26,9 +26,9 @@ pub struct PlanDraft {
     pub changes: BTreeMap<ObjectKey, Change>,
     /// Steps by name.
     pub steps: BTreeMap<StepId, Step>,
-    /// The same by the names of the clusters and StatefulSets they were about when they were added.
+    /// Their names by the names of the clusters and StatefulSets they were about when they were added.
     subjects: BTreeMap<String, BTreeSet<StepId>>,
-    /// Names for many of them.
+    /// Names that stand for many steps.
     pub milestones: Milestones,
     /// Those by which databases are told something, by cluster.
     pub told: BTreeMap<String, BTreeSet<StepId>>,

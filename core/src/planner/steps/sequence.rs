@@ -148,7 +148,7 @@ fn pools(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, cluster: &Desi
 }
 
 /// The steps that bring what must be there before the members of a pool start.
-pub fn needs(pool: &DesiredPool) -> impl Iterator<Item = StepId> {
+fn needs(pool: &DesiredPool) -> impl Iterator<Item = StepId> {
     let tiers = pool.tiers.iter().map(|tier| StepName::Volumes(tier).into());
     pool.needs.iter().flat_map(settled).chain(tiers)
 }

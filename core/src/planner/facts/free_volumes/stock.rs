@@ -34,7 +34,7 @@ pub struct Stock<'a> {
 }
 
 impl<'a> Stock<'a> {
-    /// Of the volumes of the tiers that are free by this word.
+    /// For members with these local volumes; `of_tier` says which volumes of a tier count as free.
     pub fn of(input: &PlanInput<'a>, local: Vec<&'a Storage>, of_tier: OfTier<'_, 'a>) -> Self {
         let free = by_machine(input, &local, of_tier);
         let mut places = BTreeMap::new();
