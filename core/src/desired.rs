@@ -268,7 +268,7 @@ fn desired_pool(stack: &Stack, cluster: &Cluster, pool: &Pool) -> DesiredPool {
         addresses: members::addresses(stack, cluster, pool),
         claims: pool.storage().map(|(content, _)| content).collect(),
         ready_within_seconds: pool.ready_within_seconds,
-        tiers: pool.storage().map(|(_, storage)| storage.tier.clone()).collect(),
+        tiers: pool.tiers(),
         needs,
     }
 }

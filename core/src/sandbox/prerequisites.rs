@@ -65,7 +65,7 @@ impl Prerequisites {
         }
         let choosy = pools().filter(|pool| !pool.pod.node_selector.is_empty());
         let mut seen = BTreeSet::new();
-        for pool in choosy.filter(|pool| seen.insert((&pool.pod.node_selector, tiers(pool)))) {
+        for pool in choosy.filter(|pool| seen.insert((&pool.pod.node_selector, pool.tiers()))) {
             prerequisites.label_machines_with_volumes(stack, pool);
         }
         prerequisites
@@ -74,13 +74,13 @@ impl Prerequisites {
     /// Gives the machines that a stack names for a pool's volumes the labels that its pods require, but where another pool
     /// with volumes there requires another value.
     fn label_machines_with_volumes(&mut self, stack: &Stack, pool: &Pool) {
-        let own = tiers(pool);
+        let own = pool.tiers();
         let mut others = stack.clusters.values().flat_map(|cluster| cluster.pools.values());
         let requires_other = |other: &Pool| {
             let differs = |(label, value): (&String, &String)| {
                 other.pod.node_selector.get(label).is_some_and(|it| it != value)
             };
-            pool.pod.node_selector.iter().any(differs) && !own.is_disjoint(&tiers(other))
+            pool.pod.node_selector.iter().any(differs) && !own.is_disjoint(&other.tiers())
         };
         if others.any(requires_other) {
             return;
@@ -95,10 +95,6 @@ impl Prerequisites {
             }
         }
     }
-}
-
-fn tiers(pool: &Pool) -> BTreeSet<String> {
-    pool.storage().map(|(_, storage)| storage.tier.clone()).collect()
 }
 
 /// As many machines as the members of a pool fill.

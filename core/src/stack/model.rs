@@ -368,6 +368,11 @@ impl Pool {
         std::iter::once(&mut self.data).chain(self.apart.values_mut())
     }
 
+    /// The tiers its members have volumes from.
+    pub fn tiers(&self) -> BTreeSet<String> {
+        self.storage().map(|(_, storage)| storage.tier.clone()).collect()
+    }
+
     /// How many of its members' volumes come from a tier, for each member.
     pub fn volumes_from(&self, tier: &str) -> u32 {
         self.storage().map(|(_, storage)| u32::from(storage.tier == tier)).sum()

@@ -27,6 +27,13 @@ use tsinfra::world::{Refused, Unseen, World};
 
 use super::{apply_all, block_on, destroy_all, destruction, plan, run_until};
 
+/// A stack, and a sandbox that has the machines for it.
+fn furnished(text: &str) -> (Sandbox, Stack) {
+    let (sandbox, stack) = (Sandbox::in_memory(), super::stack(text));
+    sandbox.furnish(&Prerequisites::of(&stack));
+    (sandbox, stack)
+}
+
 /// A sandbox that counts what it is asked for.
 struct Counting {
     sandbox: Sandbox,
@@ -38,10 +45,7 @@ struct Counting {
 
 impl Counting {
     fn of(clusters: usize, members: usize) -> (Self, Stack) {
-        let text = stacks::clusters(clusters, &[members], 0);
-        let stack = tsinfra::stack::read("large.toml", &text).expect("a stack");
-        let sandbox = Sandbox::in_memory();
-        sandbox.furnish(&Prerequisites::of(&stack));
+        let (sandbox, stack) = furnished(&stacks::clusters(clusters, &[members], 0));
         let (counts, most_begun, lags) = Default::default();
         (Self { sandbox, counts, most_begun, lags }, stack)
     }
@@ -184,9 +188,7 @@ fn each_comes_after(plan: &Plan, later: &str, earlier: &[(&str, usize)]) -> bool
 
 #[test]
 fn pools_on_a_shared_tier_start_after_all_its_volumes_and_stop_before_any_goes() {
-    let stack = super::stack(&local::shared_tier(20));
-    let world = Sandbox::in_memory();
-    world.furnish(&Prerequisites::of(&stack));
+    let (world, stack) = furnished(&local::shared_tier(20));
     let made = [("delete/Job/", 140), ("create/PersistentVolume/", 140)];
     assert!(each_comes_after(&apply_all(&world, &stack), "create/StatefulSet/", &made));
     let stopped = [("delete/StatefulSet/", 40)];
@@ -195,9 +197,7 @@ fn pools_on_a_shared_tier_start_after_all_its_volumes_and_stop_before_any_goes()
 
 #[test]
 fn a_part_of_a_plan_waits_for_a_shared_tier_only_if_a_pool_of_it_starts() {
-    let stack = super::stack(&local::shared_tier(20));
-    let world = Sandbox::in_memory();
-    world.furnish(&Prerequisites::of(&stack));
+    let (world, stack) = furnished(&local::shared_tier(20));
     let request = Request { stack: &stack, digest: "", purpose: Purpose::Apply, consents: &[] };
     for (target, waits) in [("cluster.c3", true), ("storage.disk", false)] {
         let targets = vec![target.parse().expect("an address")];
@@ -211,9 +211,7 @@ fn a_part_of_a_plan_waits_for_a_shared_tier_only_if_a_pool_of_it_starts() {
 
 #[test]
 fn pools_on_tiers_of_their_own_wait_for_no_other_volumes() {
-    let stack = super::stack(&local::own_tiers(20));
-    let world = Sandbox::in_memory();
-    world.furnish(&Prerequisites::of(&stack));
+    let (world, stack) = furnished(&local::own_tiers(20));
     let made = [("delete/Job/", 7), ("create/PersistentVolume/", 7)];
     assert!(each_comes_after(&plan(&world, &stack), "create/StatefulSet/", &made));
 }
