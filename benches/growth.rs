@@ -18,7 +18,7 @@ const OBJECTS_A_MEMBER: usize = 3;
 const OBJECTS_A_CLUSTER: usize = 25;
 /// IoTDB lists no more than 10,000 members in one answer.
 const ONE_CLUSTER_MAX: usize = 25_000;
-/// The state of a stack has no room for many more local volumes.
+/// A stack names each local volume, and its file has 1 MiB at most.
 const LOCAL_MAX: usize = 20_000;
 /// Members of a pool at most.
 const POOL: usize = 1_000;
