@@ -2,12 +2,12 @@
 //!
 //! This is not in `cli`, so that tests plan exactly as the commands do.
 
+pub mod member_name;
 pub mod metrics;
 pub mod names;
 pub mod requested;
 
 use crate::planner::facts::databases::regions;
-use crate::planner::facts::membership::member_name;
 use crate::planner::facts::objects::{field_managers, parts};
 use crate::planner::model::Model;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,10 +24,10 @@ use crate::plan::selection::{
     Address, PartialDestroyError, PlanSelection, Selection, UnknownAddress,
 };
 use crate::plan::{Connection, MembershipSnapshot, Plan, PlanBasis, PlanPurpose};
-use crate::planner::facts::membership::member_name::MemberNameError;
 use crate::planner::input::{PlanInput, Previewed};
 use crate::planner::rules::membership::{capacity, failed_members};
 use crate::planner::{self, state};
+use crate::survey::member_name::MemberNameError;
 
 use crate::stack::{RequestedOperation, Stack, Target};
 use crate::world::{DryRunRequest, Preview, ReadError, World};

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use super::{PlanError, StackSurvey, observe};
 use crate::k8s::object::Kind;
 use crate::plan::selection::{Address, Selection};
-use crate::planner::facts::membership::member_name;
 use crate::planner::facts::objects::parts;
 use crate::stack::{RequestedOperation, Stack};
+use crate::survey::member_name;
 use crate::world::World;
 
 /// Returns a copy of the stack that requests a restart of the members at `address`, and a selection that limits the plan to them.

@@ -9,7 +9,6 @@ pub mod quorum;
 pub mod bootstrap;
 pub mod forced_removal;
 pub mod dead_member;
-pub mod member_name;
 pub mod removal;
 pub mod departures;
 pub mod deleted_members;
