@@ -125,6 +125,7 @@ fn refused_plan_is_not_rehearsed() {
 
 /// A removed ConfigNode rejoins as a voter if its container restarts before the StatefulSet shrinks.
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn config_node_removal_survives_faults() {
     let folder = folder();
     let three = SMALL.replacen("nodes = 1", "nodes = 3", 1);

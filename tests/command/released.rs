@@ -104,6 +104,7 @@ fn tsinfra_upgrade_restarts_only_on_request() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn stack_change_restarts_only_its_pool() {
     for is_written_first in [false, true] {
         let folder = with_sandbox("revision-1.json");
@@ -227,6 +228,7 @@ fn replace_messages(value: &mut Value, is_message: bool) -> usize {
 
 /// A release may reword any message, so applying a saved plan must not depend on its messages.
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn saved_plan_ignores_wording() {
     for name in PLANS {
         let text = fs::read_to_string(released(&format!("{name}.plan"))).expect("a plan");

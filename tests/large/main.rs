@@ -100,11 +100,13 @@ fn many_clusters() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn many_clusters_on_one_local_tier() {
     assert_linear_growth(10, |count| measure_scale_out(&local::shared_tier(count)));
 }
 
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn many_clusters_on_separate_local_tiers() {
     assert_linear_growth(10, |count| measure_scale_out(&local::own_tiers(count)));
 }
@@ -118,6 +120,7 @@ fn one_cluster() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn many_clusters_in_three_zones() {
     assert_linear_growth(5, |count| {
         let text = |members| {
@@ -155,6 +158,7 @@ fn many_clusters_in_three_zones() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn many_clusters_draining_a_member() {
     assert_linear_growth(10, |count| {
         let mut meter = CostMeter::new();

@@ -58,6 +58,7 @@ struct FuzzRun {
 }
 
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn fuzz_targets_hold_their_invariants() {
     if let Some(folder) = std::env::var_os("FUZZ_CORPUS") {
         seeds::write(&PathBuf::from(folder));

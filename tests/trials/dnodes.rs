@@ -9,6 +9,7 @@ use tsinfra::rehearsal::faults::fault::Fault;
 use crate::simulated::{all, block_on};
 
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn scaled_away_dnode_does_not_block_restarts() {
     for name in ["tdengine: restart", "tdengine: nothing to do"] {
         let operation = all().iter().find(|operation| operation.name == name).unwrap();

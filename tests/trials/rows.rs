@@ -31,6 +31,7 @@ pub(crate) fn loaded(base: &SimCluster, database: &str) -> SimCluster {
 }
 
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn faults_never_put_rows_at_risk() {
     let mut operations = Vec::new();
     for durability in ["sync", "async"] {

@@ -98,6 +98,7 @@ fn monitor_reports_colocation_without_consent() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn scale_in_under_faults_never_colocates_replicas() {
     let operations = [IOTDB, TDENGINE].map(|engine| scale_in(engine, &[]));
     let injections: Vec<_> =

@@ -460,6 +460,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
     async fn throttled_retries_are_limited() {
         let call = ApiRequest::get("/api/v1/pods".to_owned());
         let run = async {

@@ -221,6 +221,7 @@ fn run_case(
 }
 
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn kubeconfigs_behave_like_kubectl() {
     let (folder, ca) = (folder(), authority());
     let empty =

@@ -88,6 +88,7 @@ fn run_lifecycle<W: World>(
 
 /// Members that can never join stay unchanged, however long the wait.
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn idle_skipping_does_not_affect_endless_wait() {
     let text = include_str!("../../../stacks/quickstart.toml");
     let stack = tsinfra::stack::read("quickstart.toml", text).unwrap();

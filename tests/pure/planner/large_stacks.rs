@@ -94,6 +94,7 @@ impl World for CountingWorld {
 }
 
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn requests_grow_linearly() {
     let lifecycle_counts = |(clusters, members)| {
         let (world, stack) = CountingWorld::new(clusters, members);
@@ -241,6 +242,7 @@ fn run_rehearsal(world: &dyn World, stack: &Stack) -> RehearsalResult {
 }
 
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn rehearsal_sample_covers_each_action_kind() {
     let (world, stack) = CountingWorld::new(15, 2);
     let forecast = run_rehearsal(&world, &stack);

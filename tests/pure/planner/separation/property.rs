@@ -125,6 +125,7 @@ impl Case {
 }
 
 #[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn colocation_never_increases_without_consent() {
     let seen = RefCell::new(BTreeMap::<(Change, bool), usize>::new());
     let result = TestRunner::new(config(64)).run(&cases(), |case| {
