@@ -90,6 +90,8 @@ fn run(arguments: &Arguments, screen: &Screen) -> Result<Exit, CommandError> {
         CliCommand::Load(options) => commands::load::run(options, target, screen),
         CliCommand::Sandbox(options) => commands::sandbox::run(options, target, screen),
         CliCommand::Rbac(options) => offline::rbac::run(options, target, screen),
+        CliCommand::Alerts(options) => offline::monitoring::alerts(options, target, screen),
+        CliCommand::Dashboard(options) => offline::monitoring::dashboard(options, target, screen),
         CliCommand::Graph(options) => commands::graph::run(options, target, screen),
         CliCommand::Version(options) => offline::version::run(options, screen),
         CliCommand::Completions(options) => {

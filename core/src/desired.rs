@@ -208,6 +208,13 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
     Desired { objects, tiers, tier_users, hosts, clusters, foreign_classes, deferred, names }
 }
 
+/// Returns warnings about PodDisruptionBudgets and NetworkPolicies that interfere with the stack's clusters.
+pub fn interference_warnings(stack: &Stack, desired: &Desired, observed: &Observed) -> Vec<String> {
+    let mut warnings = budgets::overlap_warnings(desired, observed);
+    warnings.extend(services::blocked::warnings(stack, desired, observed));
+    warnings
+}
+
 /// Returns a copy of the stack in which pools that cannot scale in yet keep their members, and the size that each requested.
 fn with_deferred_scale_in<'a>(
     stack: &'a Stack,
@@ -250,6 +257,7 @@ fn desired_pool(stack: &Stack, cluster: &Cluster, pool: &Pool) -> DesiredPool {
     let stateful_set = stack.stateful_set(&cluster.name, &pool.name);
     let mut needs = vec![stack.names.service(&stateful_set)];
     needs.extend(certificates::key(stack, cluster));
+    needs.extend(services::network_policy::key(stack, cluster));
     let workload = members::workload(stack, cluster, pool);
     DesiredPool {
         name: pool.name.clone(),

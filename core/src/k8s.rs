@@ -5,3 +5,4 @@ pub mod kinds;
 pub mod object;
 pub mod fields;
 pub mod views;
+pub mod traffic;

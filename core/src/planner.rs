@@ -15,7 +15,7 @@ pub mod phases;
 
 use std::collections::BTreeSet;
 
-use crate::desired::{Desired, budgets};
+use crate::desired::{Desired, interference_warnings};
 use crate::k8s::object::ObjectKey;
 use crate::observed::Observed;
 use crate::plan::drift::state_updates;
@@ -84,7 +84,7 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
             draft.findings.merge(memory::warn(input, &draft));
             draft.findings.merge(capacity::warn(input));
             draft.findings.merge(releases::check(input, &draft.changes));
-            for message in budgets::overlap_warnings(input.desired, input.observed) {
+            for message in interference_warnings(input.stack, input.desired, input.observed) {
                 draft.findings.note(message);
             }
             draft.findings = renamed::consolidate(input, draft.findings);

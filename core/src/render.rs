@@ -7,6 +7,7 @@ pub mod events;
 pub mod graph;
 pub mod html;
 pub mod json;
+pub mod monitoring;
 pub mod outcome;
 pub mod paint;
 pub mod plan;

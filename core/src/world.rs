@@ -261,3 +261,6 @@ macro_rules! delegate_world {
         }
     };
 }
+
+/// The words in a [`Preview::Rejected`] for an object whose custom resource definition is not installed.
+pub const NOT_SERVED: &str = "does not serve";

@@ -2,6 +2,7 @@
 
 mod stack_keys;
 mod replication;
+mod monitoring;
 mod info;
 mod workloads;
 mod releases;
@@ -15,6 +16,7 @@ mod movement;
 pub use bootstrap::Bootstrap;
 pub use info::{EngineInfo, EngineTerms, HasEngineInfo, RoleTitle};
 pub use membership::{DiagnosisStep, MembershipChanges};
+pub use monitoring::{Alert, Exporter, MEMBERS, Monitoring, Panel};
 pub use movement::{GroupMove, Movement};
 pub(crate) use protocol::check_no_colon;
 pub use protocol::{CommandOutput, GrpcCall, HttpRequest, PodCommand, Protocol, Request};

@@ -8,7 +8,7 @@ use super::commands::{
 };
 use super::input::verbosity::Verbosity;
 use super::offline::{
-    completions, docs, explain, format, init, rbac, schema, show, validate, version,
+    completions, docs, explain, format, init, monitoring, rbac, schema, show, validate, version,
 };
 use super::options::{ColorChoice, TargetOptions};
 
@@ -126,6 +126,12 @@ pub(super) enum CliCommand {
     /// Print a least-privilege Role and ClusterRole for a stack as YAML
     #[command(after_help = rbac::EXAMPLES)]
     Rbac(rbac::RbacOptions),
+    /// Print Prometheus alerting rules for the stack's clusters
+    #[command(after_help = monitoring::ALERTS_EXAMPLES)]
+    Alerts(monitoring::AlertsOptions),
+    /// Print a Grafana dashboard for a database engine
+    #[command(after_help = monitoring::DASHBOARD_EXAMPLES)]
+    Dashboard(monitoring::DashboardOptions),
     /// Print the steps of a plan as a Graphviz DOT graph
     #[command(after_help = graph::EXAMPLES)]
     Graph(graph::GraphOptions),
@@ -164,6 +170,8 @@ impl CliCommand {
             | Self::Unlock(_)
             | Self::Load(_)
             | Self::Sandbox(_)
+            | Self::Alerts(_)
+            | Self::Dashboard(_)
             | Self::Rbac(_) => false,
         }
     }

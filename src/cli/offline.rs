@@ -5,6 +5,7 @@ pub(crate) mod docs;
 pub(crate) mod explain;
 pub(crate) mod format;
 pub(crate) mod init;
+pub(crate) mod monitoring;
 pub(crate) mod rbac;
 pub(crate) mod schema;
 pub(crate) mod show;

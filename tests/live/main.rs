@@ -20,11 +20,13 @@ mod kubernetes;
 #[path = "../large/stacks.rs"]
 mod large;
 mod late_writes;
+mod network;
 mod parallel;
 mod passwords;
 mod platform;
 mod pods;
 mod process;
+mod prometheus;
 mod proxy;
 mod request_log;
 mod requests;

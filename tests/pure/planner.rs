@@ -39,6 +39,7 @@ mod missing_volumes;
 mod modules;
 mod moved;
 mod concurrent_changes;
+mod network;
 mod ownership;
 mod pages;
 mod preparing;

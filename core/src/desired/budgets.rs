@@ -3,13 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use kube::core::{Selector, SelectorExt};
 use serde_json::{Value, json};
 
 use super::{Desired, DesiredObject, DesiredPool, labels};
 use crate::k8s::object::{Kind, Labels, ObjectKey};
-use crate::k8s::views::{DisruptionBudgetView, StatefulSetView};
+use crate::k8s::views::{DisruptionBudgetView, StatefulSetView, matches_selector};
 use crate::names;
 use crate::observed::Observed;
 use crate::stack::{Cluster, Stack};
@@ -91,7 +89,7 @@ fn overlap_warning(pools: &[&str], budgets: &[&str]) -> String {
 }
 
 /// Formats names as "`a`, `b` and `c`".
-fn format_list(names: &[&str]) -> String {
+pub(super) fn format_list(names: &[&str]) -> String {
     let quoted: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
     match quoted.split_last() {
         Some((last, before)) if !before.is_empty() => format!("{} and {last}", before.join(", ")),
@@ -107,8 +105,5 @@ fn pod_labels(desired: &Desired, pool: &DesiredPool) -> Option<Labels> {
 
 /// True if a PodDisruptionBudget selects pods with `labels`. An empty selector matches all pods; a missing one matches none.
 fn selects(budget: &Value, labels: &Labels) -> bool {
-    let selector = DisruptionBudgetView(budget).selector().filter(|it| it.is_object()).cloned();
-    let selector = selector.and_then(|it| serde_json::from_value::<LabelSelector>(it).ok());
-    let selector = selector.and_then(|it| Selector::try_from(it).ok());
-    selector.is_some_and(|selector| selector.matches(labels))
+    DisruptionBudgetView(budget).selector().is_some_and(|it| matches_selector(it, labels))
 }

@@ -6,6 +6,7 @@ use db_engine::cluster::{ClusterSpec, PoolSpec, Role, ScaleOut};
 use db_engine::drivers::driver;
 use db_engine::workload::{Port, Workload};
 
+use super::services::metrics;
 use super::{certificates, labels, secret_settings};
 use crate::observed::DatabaseScope;
 use crate::stack::{Cluster, Pool, Stack};
@@ -35,7 +36,10 @@ pub fn pool_spec(stack: &Stack, cluster: &Cluster, pool: &Pool) -> PoolSpec {
         domain: domain(stack, cluster, pool),
         memory_bytes: pool.memory.bytes(),
         cpu_milli: pool.cpu.milli(),
-        settings: pool.settings.clone(),
+        settings: metrics::settings(cluster, pool)
+            .into_iter()
+            .chain(pool.settings.clone())
+            .collect(),
         separate_volumes: pool.separate_volumes.keys().copied().collect(),
     }
 }

@@ -3,6 +3,7 @@
 use db_engine::workload::{EnvValue, PersistentDir, Probe, ProbeCheck, Workload};
 use serde_json::{Map, Value, json};
 
+use super::services::metrics;
 use super::{certificates, labels, secret_settings};
 use crate::certificates::FILES;
 use crate::k8s::object::ANNOTATION_CONTAINER;
@@ -28,8 +29,10 @@ pub fn template(
 ) -> Value {
     let names = stack.pool_names(cluster, pool);
     let mut metadata = json!({ "labels": labels::for_pod(stack, cluster, pool) });
-    if !pool.pod.annotations.is_empty() {
-        metadata["annotations"] = json!(pool.pod.annotations);
+    let mut annotations = metrics::annotations(stack, cluster, pool);
+    annotations.extend(pool.pod.annotations.clone());
+    if !annotations.is_empty() {
+        metadata["annotations"] = json!(annotations);
     }
     if let Some(container) = &names.container {
         metadata["annotations"][ANNOTATION_CONTAINER] = json!(container);
@@ -147,6 +150,7 @@ fn container(cluster: &Cluster, pool: &Pool, names: &ResourceNames, workload: &W
     let ports: Vec<Value> = workload
         .ports
         .iter()
+        .chain(&metrics::extra_port(cluster, pool, workload))
         .map(|port| {
             json!({
                 "name": port.name, "containerPort": port.number, "protocol": "TCP",

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::services::{metrics, network_policy};
 use super::{Desired, certificates, members, storage};
 use crate::k8s::kinds::KindListing;
-use crate::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey};
+use crate::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, Labels, ObjectKey};
 use crate::observed::{ListRequest, LiveObject, Observed, ReadScope};
 use crate::stack::{Stack, Tier};
 
@@ -21,8 +22,15 @@ pub fn scope(stack: &Stack) -> ReadScope {
         gets.push(ObjectKey::cluster_scoped(Kind::StorageClass, stack.storage_class(tier)));
     }
     gets.extend(stack.clusters.values().filter_map(|cluster| certificates::key(stack, cluster)));
+    for key_of in [network_policy::key, metrics::key] {
+        gets.extend(stack.clusters.values().filter_map(|cluster| key_of(stack, cluster)));
+    }
+    let optional = Kind::ALL.into_iter().filter(|it| it.info().listing == KindListing::IfPermitted);
+    let namespace = Some(stack.namespace.clone());
+    let list = |kind| ListRequest { kind, namespace: namespace.clone(), labels: Labels::new() };
     ReadScope {
         lists,
+        optional_lists: optional.map(list).collect(),
         gets,
         databases: members::databases(stack),
         inventory: Some((stack.namespace.clone(), stack.name.clone())),
@@ -42,8 +50,8 @@ pub fn needs_nodes(stack: &Stack, observed: &Observed) -> bool {
 /// are read by name, because a provisioner or an administrator created them without the stack's label, and their tier may no
 /// longer be declared.
 ///
-/// Also returns the Secrets that the state lists. tsinfra never lists Secrets through the API, so only the state leads to the
-/// certificates of a cluster that was removed from the stack.
+/// Also returns the objects in the state whose kind is not listed, such as Secrets. Only the state leads to those that were
+/// removed from the stack.
 pub fn volumes(
     stack: &Stack,
     desired: &Desired,
@@ -64,9 +72,10 @@ pub fn volumes(
         volume.into_iter().chain(class)
     });
     let state = observed.inventory.iter().flat_map(|state| &state.items);
-    let secrets = state.filter(|(key, item)| key.kind == Kind::Secret && !item.released);
+    let unlisted = state
+        .filter(|(key, item)| key.kind.is_managed() && !key.kind.is_listable() && !item.released);
     let unread: BTreeSet<ObjectKey> = referenced
-        .chain(secrets.map(|(key, _)| key.clone()))
+        .chain(unlisted.map(|(key, _)| key.clone()))
         .filter(|key| !observed.objects.contains_key(key))
         .collect();
     ReadScope { gets: unread.into_iter().collect(), ..ReadScope::default() }

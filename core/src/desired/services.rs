@@ -1,4 +1,8 @@
-//! A cluster's Services.
+//! A cluster's Services, and the other objects that concern connections to its members.
+
+pub mod blocked;
+pub mod metrics;
+pub mod network_policy;
 
 use std::collections::BTreeMap;
 
@@ -9,13 +13,15 @@ use super::{DesiredObject, labels, members};
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::stack::{Cluster, ExposeKind, Pool, Stack};
 
-/// Returns a headless Service for each pool, and the client Service.
+/// Returns a headless Service for each pool, the client Service, and any NetworkPolicy and PodMonitor.
 pub fn objects(stack: &Stack, cluster: &Cluster) -> BTreeMap<ObjectKey, DesiredObject> {
     let mut objects = BTreeMap::new();
     for pool in cluster.pools.values() {
         objects.extend([governing_service(stack, cluster, pool)]);
     }
     objects.extend(client_service(stack, cluster));
+    objects.extend(network_policy::object(stack, cluster));
+    objects.extend(metrics::pod_monitor(stack, cluster));
     objects
 }
 

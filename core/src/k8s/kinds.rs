@@ -4,7 +4,7 @@ use std::fmt;
 
 use kube::core::{ApiResource, GroupVersionKind};
 
-use self::KindListing::{Labeled, Never};
+use self::KindListing::{IfPermitted, Labeled, Never};
 use super::rbac::PermissionRow;
 use super::rbac::RuleCondition::*;
 
@@ -64,6 +64,9 @@ pub enum KindLifecycle {
 pub enum KindListing {
     /// Objects of the kind are only read by name. The roles from `tsinfra rbac` do not allow a plan to list them.
     Never,
+    /// The stack's objects are read by name. All others are listed for warnings, but only if the user may list them, because
+    /// roles that predate the kind must keep working.
+    IfPermitted,
     /// The objects with the stack's label.
     Labeled,
     /// All objects of the kind, because an object outside the stack may have a name that the stack needs.
@@ -163,6 +166,15 @@ kinds! {
         Always.to("limit how many members can be unavailable")
             .read(&["list"]).dry_run(WRITES).apply(&["get", "watch", "delete"]),
     ]
+    /// The NetworkPolicy of a cluster with `network_policy`.
+    NetworkPolicy("networking.k8s.io/v1", "networkpolicies", Support, Managed) { listing: IfPermitted } [
+        Always.to("warn about NetworkPolicies that block the members").read(&["list"]),
+        HasNetworkPolicy.to("restrict connections to the members").read(&["get"]).dry_run(WRITES).apply(&["delete"]),
+    ]
+    /// Prometheus Operator's description of how to scrape a cluster's members.
+    PodMonitor("monitoring.coreos.com/v1", "podmonitors", Support, Managed) { listing: Never, is_optional: true } [
+        HasPodMonitor.to("let Prometheus discover the members").read(&["get"]).dry_run(WRITES).apply(&["delete"]),
+    ]
     /// The StatefulSet that runs one pool of database members.
     StatefulSet("apps/v1", "statefulsets", Members, Managed) { has_observed_generation: true } [
         Always.to("manage the pools").read(&["list"]).dry_run(WRITES).apply(&["get", "watch", "delete"]),
@@ -228,7 +240,7 @@ impl Kind {
     }
 
     pub fn is_listable(self) -> bool {
-        self.info().listing != Never
+        !matches!(self.info().listing, Never | IfPermitted)
     }
 }
 

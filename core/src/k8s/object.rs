@@ -20,6 +20,8 @@ pub const LABEL_POOL: &str = "tsinfra.dev/pool";
 pub const LABEL_TIER: &str = "tsinfra.dev/tier";
 /// Label: a node's hostname, which the node affinity of volumes and pods refers to.
 pub const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
+/// Label: the name of a Namespace. The API server sets it.
+pub const LABEL_NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 pub const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
 /// Label on a helper Job and its pods: the Job's task, such as `prepare`.
 pub const LABEL_TASK: &str = "tsinfra.dev/task";

@@ -11,6 +11,8 @@ pub enum RuleCondition {
     RetainsVolumes,
     /// The stack has a tier whose directories are prepared or wiped.
     HasHelpers,
+    HasNetworkPolicy,
+    HasPodMonitor,
     UsesPortForward,
     /// The stack has a cluster with `credentials`, or with a setting that tsinfra reads from a Secret.
     ReadsSecrets,

@@ -17,6 +17,8 @@ use crate::names::{self, NameIndex};
 pub struct ReadScope {
     /// The Kubernetes LIST requests to send. Each takes one API call per page.
     pub lists: Vec<ListRequest>,
+    /// LIST requests that return nothing if they fail. Their objects may be used only for warnings.
+    pub optional_lists: Vec<ListRequest>,
     pub gets: Vec<ObjectKey>,
     /// The StatefulSets and Jobs whose pods to read. The result may include other pods with similar names.
     pub pods_of: Vec<ObjectKey>,

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use db_engine::cluster::{Durability, EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
 
+use crate::desired::services::metrics;
 use crate::desired::{certificates, secret_settings};
 use crate::inventory::Inventory;
 use crate::k8s::object::Kind;
@@ -137,6 +138,10 @@ impl RuleCondition {
             Self::DeletesVolumes => tier(|it| it.reclaim == Reclaim::Delete),
             Self::RetainsVolumes => tier(|it| it.reclaim == Reclaim::Retain && !it.is_local()),
             Self::HasHelpers => tier(|it| it.prepare.is_some() || it.recycle == Recycle::Scrub),
+            Self::HasNetworkPolicy => cluster(|it| it.network_policy.is_some()),
+            Self::HasPodMonitor => {
+                stack.clusters.values().any(|it| metrics::key(stack, it).is_some())
+            }
             Self::UsesPortForward => cluster(|it| it.url.is_none()),
             Self::ReadsSecrets => cluster(|it| {
                 it.credentials.is_some() || !secret_settings::for_statements(it).is_empty()
@@ -168,6 +173,8 @@ impl RuleCondition {
             Self::DeletesVolumes => "tiers with `reclaim = \"delete\"`",
             Self::RetainsVolumes => "CSI tiers with `reclaim = \"retain\"`",
             Self::HasHelpers => "tiers with `prepare` or `recycle`",
+            Self::HasNetworkPolicy => "clusters with `network_policy`",
+            Self::HasPodMonitor => "clusters with `metrics.discovery = \"pod-monitor\"`",
             Self::UsesPortForward => "clusters without `connect.url`",
             Self::Repairs => "IoTDB with `durability = \"async\"`",
             Self::ReadsSecrets => {

@@ -7,7 +7,7 @@ pub mod databases;
 
 use self::databases::{certificates, database_identity, login, versions};
 use self::membership::{failed_members, node_volumes, quorum, removals, shape};
-use self::objects::{admission, changes, drift, omissions, state_size};
+use self::objects::{admission, changes, drift, network, omissions, state_size};
 use self::storage::{
     claim_expansion, directories, interrupted_destroy, kept_data, missing_volumes, stale_claims,
     static_volumes, terminating_claims, tiers, volume_owner,
@@ -36,6 +36,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(shape::check_names),
     Check::Stack(shape::check),
     Check::Stack(state_size::check),
+    Check::Cluster(network::warn_new_policy),
     Check::Stack(login::check),
     Check::Stack(login::warn_insecure),
     Check::Stack(login::warn),

@@ -192,6 +192,13 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     if let Some(secret) = &cluster.credentials {
         page.line(1, &format!("credentials: Secret `{secret}`"));
     }
+    if let Some(metrics) = &cluster.metrics {
+        page.line(1, &format!("metrics discovery: {}", metrics.discovery.as_str()));
+        page.pairs(1, "PodMonitor labels:", &metrics.labels);
+    }
+    if let Some((_, policy)) = crate::desired::services::network_policy::object(stack, cluster) {
+        page.line(1, &format!("network policy: {}", policy.summary));
+    }
     if cluster.is_insecure {
         page.line(1, "insecure mode (no TLS certificates)");
     }

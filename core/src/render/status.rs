@@ -15,7 +15,7 @@ use super::text::{MAX_DISPLAYED_CHARS, escape_untrusted, truncate, wrap};
 use crate::advice::replication::health;
 use crate::advice::{self, Advice};
 use crate::apply::pods;
-use crate::desired::{Desired, DesiredCluster, DesiredPool, budgets};
+use crate::desired::{Desired, DesiredCluster, DesiredPool, interference_warnings};
 use crate::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use crate::lock::StackLock;
 use crate::names::{self, NameIndex};
@@ -293,7 +293,7 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
     for warning in advice::warnings(stack) {
         text.push_str(&format!("\n{}\n", wrap(&warning, "Warning: ", "      ")));
     }
-    for note in budgets::overlap_warnings(desired, observed) {
+    for note in interference_warnings(stack, desired, observed) {
         text.push_str(&format!("\n{}\n", wrap(&note, "Note: ", "      ")));
     }
     text
@@ -332,7 +332,7 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
         "namespace": stack.namespace,
         "lock": lock(stack, observed).as_ref().map(super::json::lock),
         "clusters": clusters.collect::<serde_json::Map<String, Value>>(),
-        "notes": budgets::overlap_warnings(desired, observed),
+        "notes": interference_warnings(stack, desired, observed),
         "warnings": advice::warnings(stack),
     })
 }

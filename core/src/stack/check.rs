@@ -6,6 +6,7 @@ mod separate_volumes;
 mod exposure;
 pub mod known_settings;
 pub mod members;
+mod metrics;
 mod modules;
 mod moved;
 mod names;
@@ -60,6 +61,7 @@ fn check_all(stack: &Stack, findings: &mut ErrorLog) {
     settings::check(stack, findings);
     users::check(stack, findings);
     exposure::check(stack, findings);
+    metrics::check(stack, findings);
     modules::check(stack, findings);
     moved::check(stack, findings);
 }

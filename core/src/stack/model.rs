@@ -1,9 +1,13 @@
 //! The validated stack model, with all defaults filled in and all names resolved.
 
+pub(super) mod network;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::{DatabaseSpec, Durability, EngineKind, Role, ScaleOut, VolumeContent};
+use db_engine::drivers::driver;
+use db_engine::engine::{Exporter, Unsupported};
 use db_engine::secret::{SecretKey, looks_secret};
 
 use crate::k8s::object::{Kind, ObjectKey};
@@ -229,6 +233,8 @@ pub struct Cluster {
     pub secret_settings: BTreeMap<String, SecretKey>,
     pub pools: BTreeMap<String, Pool>,
     pub expose: Expose,
+    pub metrics: Option<network::Metrics>,
+    pub network_policy: Option<network::AllowedSources>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -398,6 +404,13 @@ impl Pool {
 }
 
 impl Cluster {
+    /// Returns the Prometheus exporter of a pool's members, or the setting that prevents a scrape.
+    pub fn exporter(&self, pool: &Pool) -> Result<Exporter, Unsupported> {
+        let setting =
+            |name: &str| pool.settings.get(name).or(self.settings.get(name)).map(String::as_str);
+        (driver(self.engine).info().monitoring.exporter)(pool.role, &setting)
+    }
+
     /// Returns the name and value of each cluster or pool setting that looks like a secret but is written directly in the stack.
     pub fn literal_secrets(&self) -> impl Iterator<Item = (&String, &String)> {
         let pool_settings = self.pools.values().flat_map(|pool| &pool.settings);

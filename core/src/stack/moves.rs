@@ -101,3 +101,14 @@ impl Stack {
         None
     }
 }
+
+impl Stack {
+    /// Returns the names that a cluster's objects may have: its own name, and its names before any `[[moved]]` entry.
+    pub fn possible_names(&self, cluster: &super::Cluster) -> std::collections::BTreeSet<String> {
+        let now = ResourceAddress::cluster(&cluster.name);
+        let before =
+            self.moved.iter().filter(|it| self.final_address(&it.from).as_ref() == Some(&now));
+        let before = before.map(|it| super::addresses::object_name_for(it.from.name()).to_string());
+        before.chain([cluster.name.clone()]).collect()
+    }
+}

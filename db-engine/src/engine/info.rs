@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::cluster::{KaiwudbVariant, Role};
-use crate::engine::{CountKind, DatabaseKeys, EngineCount, Replication};
+use crate::engine::{CountKind, DatabaseKeys, EngineCount, Monitoring, Replication};
 use crate::placement::separation::Separation;
 use crate::statement::Statement;
 
@@ -19,6 +19,9 @@ pub struct EngineInfo {
     pub roles: &'static [RoleTitle],
     pub max_members: Option<u64>,
     pub max_address_length: usize,
+    /// The ports on which members connect to each other.
+    pub member_ports: &'static [u16],
+    pub monitoring: &'static Monitoring,
     /// A sentence on how a member uses its memory, for the error about a limit that is too low.
     pub memory_use: &'static str,
 

@@ -1,5 +1,7 @@
 //! The constants of the IoTDB engine.
 
+mod monitoring;
+
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -63,6 +65,8 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     // The REST service returns at most this many rows of `SHOW CLUSTER` (`rest_query_default_row_size_limit`).
     max_members: Some(10_000),
     max_address_length: 253,
+    member_ports: &[10710, 10720, 10730, 10740, 10750, 10760],
+    monitoring: &monitoring::MONITORING,
     memory_use: "increase `resources.memory`: it must cover the Java heap, direct memory and JVM overhead",
     engine_counts: &COUNTS,
     database_keys: Err(

@@ -1,5 +1,7 @@
 //! The constants of the KaiwuDB engine, for each dialect.
 
+mod monitoring;
+
 use std::time::Duration;
 
 use crate::cluster::{KaiwudbVariant, Role};
@@ -41,6 +43,8 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         roles: if dialect.zones.exclude_compute.is_some() { &ROLES } else { &STORAGE_ROLES },
         max_members: None,
         max_address_length: 253,
+        member_ports: &[26257, 27257],
+        monitoring: &monitoring::MONITORING,
         memory_use: "increase `resources.memory`: a node reserves 25% for its cache and another 25% for queries",
         engine_counts: &COUNTS,
         database_keys: Ok(&databases::KEYS),

@@ -14,7 +14,7 @@ use crate::workload::{EnvValue, PersistentDir, Port, Probe, ProbeCheck, VendorIm
 /// The port for SQL and for traffic between nodes.
 pub const PORT: u16 = 26257;
 /// The port for health checks and the Admin UI.
-const HTTP_PORT: u16 = 8080;
+pub const HTTP_PORT: u16 = 8080;
 /// The termination grace period, as in cockroachdb/helm-charts at a26cc90. A stopping node needs time to transfer its leases.
 const GRACE_SECONDS: i64 = 300;
 

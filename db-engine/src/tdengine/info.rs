@@ -1,5 +1,7 @@
 //! The constants of the TDengine engine.
 
+mod monitoring;
+
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -80,6 +82,9 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     max_members: None,
     // taosd 3.3.7.5 exits immediately if its address is longer: "length should be less than 128".
     max_address_length: 127,
+    // A new member probes the taosAdapters of the seed nodes.
+    member_ports: &[workload::SERVER_PORT, workload::REST_PORT],
+    monitoring: &monitoring::MONITORING,
     memory_use: "increase `resources.memory`: it must cover taosd, taosAdapter and every vnode",
     engine_counts: &COUNTS,
     database_keys: Ok(&DATABASE),

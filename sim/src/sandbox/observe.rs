@@ -19,7 +19,7 @@ pub(super) fn observe(
     views: &ViewCache,
 ) -> Result<Observed, ReadError> {
     let mut observed = Observed::default();
-    for list in &scope.lists {
+    for list in scope.lists.iter().chain(&scope.optional_lists) {
         let selector = serde_json::json!(list.labels);
         for (key, value) in cluster.of_kind(list.kind) {
             let in_namespace = list.namespace.is_none() || key.namespace == list.namespace;

@@ -69,7 +69,7 @@ enum DiskKind {
     Csi,
 }
 
-fn engine(text: &str) -> Result<EngineKind, String> {
+pub(crate) fn engine(text: &str) -> Result<EngineKind, String> {
     let word = canonical_word(text);
     let found = EngineKind::ALL.into_iter().find(|it| word == it.as_str());
     found.ok_or_else(|| {

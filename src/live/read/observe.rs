@@ -15,7 +15,7 @@ use crate::live::client::errors::ApiError;
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::database;
 use crate::live::read::diagnostics::DiagnosticsCache;
-use crate::live::read::listing::{list_all_pages, list_by_selector, live_object};
+use crate::live::read::listing::{list, list_all_pages, list_by_selector, live_object};
 use crate::live::read::reads::{self, ReadRequest};
 use crate::live::read::watch::{Watches, list_query};
 use crate::observed::replication::metrics_port;
@@ -60,8 +60,9 @@ impl Observer {
         let is_cached = cached.is_some();
         let reads =
             if is_cached { Vec::new() } else { reads::for_scope(scope, &self.sizes.borrow()) };
-        let (found, events, inventory) = tokio::join!(
+        let (found, optional, events, inventory) = tokio::join!(
             join_all(reads.iter().map(|read| with_permit(&self.reads, self.read(api, read)))),
+            join_all(scope.optional_lists.iter().map(|request| list(api, request))),
             self.diagnostics.events(api, scope.events_in.as_deref(), scope.allow_cached),
             read_inventory(api, scope.inventory.as_ref()),
         );
@@ -73,7 +74,10 @@ impl Observer {
             return Err(error);
         }
         let found = cached.unwrap_or(found);
-        let objects = requested_objects(scope, &found);
+        let mut objects = requested_objects(scope, &found);
+        for (request, listed) in scope.optional_lists.iter().zip(optional) {
+            objects.extend(listed.unwrap_or_default().into_live(request.kind));
+        }
         let expiring = certificates::due_for_renewal(&objects, Timestamp::now());
         let from_databases = self.databases(api, scope, &found).await;
         let mut observed =

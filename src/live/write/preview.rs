@@ -10,7 +10,7 @@ use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::write::requests::{
     WriteMode, apply, conflicts, create, is_uid_mismatch, is_unknown_field,
 };
-use crate::world::{DryRunRequest, DryRunResult, Permission, Preview, ReadError};
+use crate::world::{DryRunRequest, DryRunResult, NOT_SERVED, Permission, Preview, ReadError};
 
 /// The API server's message when it refuses a dry run because an admission webhook has side effects
 /// (`apiserver/pkg/admission/plugin/webhook/errors/statuserror.go` of Kubernetes 1.36.3).
@@ -95,6 +95,10 @@ fn to_preview(
         _ if error.is_namespace_missing() && draft.uid.is_none() => {
             let namespace = object.namespace.as_deref().unwrap_or_default();
             Ok(Preview::Unchecked(format!("namespace `{namespace}` does not exist yet")))
+        }
+        _ if error.is_not_found() && draft.uid.is_none() && object.kind.info().is_optional => {
+            let (kind, version) = (object.kind, object.kind.api_version());
+            Ok(Preview::Rejected(format!("the API server {NOT_SERVED} {kind} ({version})")))
         }
         ApiError::Status(failure) if is_uid_mismatch(failure) || failure.code == 404 => {
             let message = format!("{object} was replaced or deleted during planning; plan again");

@@ -96,7 +96,7 @@ impl Case {
     }
 }
 
-const CASES: [Case; 151] = [
+const CASES: &[Case] = &[
     case("first-apply").first().extra_goldens(&["plan.json", "graph.dot"]),
     case("first-apply-local").first(),
     case("interrupted-bring-up").first().setup(stop_after_config_nodes),
@@ -109,6 +109,7 @@ const CASES: [Case; 151] = [
     case("change-resources"),
     case("change-image-version"),
     case("expose-node-port"),
+    case("metrics-and-network-policy"),
     case("drift-by-kubectl").setup(edit_manually).extra_goldens(&["plan.json"]),
     case("scaled-by-hand").setup(scale_in_manually),
     case("drift-and-change").setup(scale_in_manually).extra_goldens(&["plan.json", "plan.html"]),
@@ -325,7 +326,7 @@ fn golden(plan: &Plan, file: &str) -> String {
 #[test]
 fn plans_match_golden_files() {
     let (mut goldens, mut snapshots) = (Vec::new(), SnapshotCache::new());
-    for case in &CASES {
+    for case in CASES {
         let plan = plan_case(case, &mut snapshots);
         let files =
             ["stack.toml", "before.toml"].map(|file| cases_dir().join(case.name).join(file));

@@ -45,6 +45,11 @@ fn round_trip_as_kind(kind: Kind, manifest: &Value) -> serde_json::Result<Value>
         Kind::Service => round_trip::<Service>(manifest),
         Kind::PodDisruptionBudget => round_trip::<PodDisruptionBudget>(manifest),
         Kind::StatefulSet => round_trip::<StatefulSet>(manifest),
+        Kind::NetworkPolicy => {
+            round_trip::<k8s_openapi::api::networking::v1::NetworkPolicy>(manifest)
+        }
+        // A custom resource has no type in `k8s_openapi`. `tests/live/network.rs` sends it to an API server.
+        Kind::PodMonitor => Ok(manifest.clone()),
         Kind::Pod => round_trip::<Pod>(manifest),
         Kind::Node | Kind::PersistentVolumeClaim => panic!("tsinfra makes no {kind}"),
     }

@@ -8,7 +8,11 @@ use tsinfra_core::k8s::views::{ContainerStatusView, ContainerView, PodView, main
 fn roles_allow_listing_exactly_the_listed_kinds() {
     for kind in Kind::ALL {
         let mut own = kind.info().rbac.iter().filter(|row| row.core_resource.is_none());
-        assert_eq!(own.any(|row| row.read.contains(&"list")), kind.is_listable(), "{kind}");
+        assert_eq!(
+            own.any(|row| row.read.contains(&"list")),
+            kind.info().listing != tsinfra::k8s::kinds::KindListing::Never,
+            "{kind}"
+        );
     }
 }
 

@@ -53,7 +53,7 @@ pub(super) fn shape(name: &str, in_containers: impl FnOnce() -> bool) -> MergeSt
         "conditions" => MergeStrategy::Keyed(&["type"]),
         "ownerReferences" => MergeStrategy::Keyed(&["uid"]),
         "selector" | "labelSelector" | "nodeSelector" | "fieldRef" | "configMapKeyRef"
-        | "required" => MergeStrategy::AtomicMap,
+        | "required" | "podSelector" => MergeStrategy::AtomicMap,
         _ => MergeStrategy::Granular,
     }
 }

@@ -1,8 +1,12 @@
 //! Views of the fields that all objects have, and of the kinds from which tsinfra reads only a few fields.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::core::{Selector, SelectorExt};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::ListItems;
+use crate::k8s::object::Labels;
 
 pub const MANAGED_FIELDS_PATH: &str = "/metadata/managedFields";
 pub const RESOURCE_VERSION_PATH: &str = "/metadata/resourceVersion";
@@ -88,4 +92,10 @@ impl<'a> EventView<'a> {
         let times = [self.last_observed_time(), self.last_timestamp(), self.event_time()];
         times.into_iter().flatten().chain(ObjectView(self.0).created_at()).max()
     }
+}
+
+/// True if a label selector matches `labels`. An empty selector matches everything, and an invalid or null one matches nothing.
+pub fn matches_selector(selector: &Value, labels: &Labels) -> bool {
+    let selector = LabelSelector::deserialize(selector).ok();
+    selector.and_then(|it| Selector::try_from(it).ok()).is_some_and(|it| it.matches(labels))
 }

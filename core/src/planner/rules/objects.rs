@@ -9,6 +9,7 @@ pub mod adoption;
 pub mod drift;
 pub mod renamed;
 pub mod consent;
+pub mod network;
 pub mod omissions;
 pub mod warnings;
 pub mod state_size;

@@ -1,5 +1,7 @@
 //! The keys of `[cluster.NAME]` and its nested tables.
 
+pub(in crate::stack) mod network;
+
 use db_engine::cluster::{Durability, EngineKind};
 
 use super::{Key, ValueType, engine, pod, pool};
@@ -18,6 +20,7 @@ pub(in crate::stack) fn cluster() -> Vec<Key> {
         .chain(engine_tables)
         .chain([engine::DATABASES])
         .chain(NESTED_TABLES)
+        .chain(network::TABLES)
         .collect()
 }
 

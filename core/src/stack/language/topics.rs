@@ -21,7 +21,7 @@ pub fn topic(term: &str) -> Option<&'static Topic> {
         .find(|topic| topic.terms.iter().chain([&topic.title]).any(|it| normalize_name(it) == term))
 }
 
-pub static TOPICS: [Topic; 25] = [
+pub static TOPICS: [Topic; 24] = [
     Topic {
         title: "scale out",
         terms: &["scale", "scaling", "scale up", "add node", "add nodes", "rebalance"],
@@ -178,12 +178,6 @@ pub static TOPICS: [Topic; 25] = [
         page: "stack.md",
     },
     Topic {
-        title: "NetworkPolicy",
-        terms: &[],
-        description: "tsinfra does not create a NetworkPolicy. Your own policy can select the pods by the labels in `pod.labels`.",
-        page: "production-checklist.md",
-    },
-    Topic {
         title: "backup",
         terms: &["backups", "restore", "snapshot"],
         description: "tsinfra does not take backups. Use the database's own tools, and test that you can restore.",
@@ -204,10 +198,9 @@ pub static TOPICS: [Topic; 25] = [
     },
     Topic {
         title: "monitoring",
-        terms: &["metrics", "prometheus"],
-        description: "IoTDB DataNodes serve Prometheus metrics on port 9092. Enable other metrics in `settings`. Use `pod.labels` \
-                and `pod.annotations` so that Prometheus discovers the pods. For alerts, run \
-                `tsinfra status --detailed-exitcode`.",
+        terms: &["prometheus", "grafana", "alerts", "podmonitor", "servicemonitor"],
+        description: "Set `metrics` in a cluster so that Prometheus discovers its members. `tsinfra alerts` prints alerting rules, \
+                and `tsinfra dashboard` prints a Grafana dashboard. Also alert on `tsinfra status --detailed-exitcode`.",
         page: "monitoring.md",
     },
 ];

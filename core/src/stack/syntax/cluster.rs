@@ -1,5 +1,7 @@
 //! Parses `[cluster.NAME]`: the engine, image, engine-specific table and client access.
 
+mod network;
+
 use std::collections::BTreeMap;
 
 use db_engine::cluster::{Durability, EngineKind, KaiwudbVariant, version_numbers};
@@ -100,6 +102,9 @@ pub(super) fn read(name: String, value: &Value<'_>, findings: &mut ErrorLog) -> 
     if let Some(expose) = table.get("expose", findings) {
         cluster.expose = read_expose(&expose, findings);
     }
+    let (metrics, policy) = (table.get("metrics", findings), table.get("network_policy", findings));
+    cluster.metrics = metrics.and_then(|value| network::read_metrics(&value, findings));
+    cluster.network_policy = policy.and_then(|value| network::read_policy(&value, findings));
     cluster
 }
 
@@ -118,6 +123,8 @@ fn placeholder(name: String) -> Cluster {
         schema_replication: 1,
         data_replication: 1,
         voters: 0,
+        metrics: None,
+        network_policy: None,
         databases: BTreeMap::new(),
         settings: BTreeMap::new(),
         secret_settings: BTreeMap::new(),

@@ -85,7 +85,10 @@ pub(super) fn read_labels(value: &Value<'_>, findings: &mut ErrorLog) -> BTreeMa
     labels
 }
 
-fn read_pod_labels(value: &Value<'_>, findings: &mut ErrorLog) -> BTreeMap<String, String> {
+pub(super) fn read_pod_labels(
+    value: &Value<'_>,
+    findings: &mut ErrorLog,
+) -> BTreeMap<String, String> {
     for (key, value) in value.named_entries(findings) {
         reject_reserved(&key, "label", &value, findings);
     }

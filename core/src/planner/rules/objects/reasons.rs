@@ -109,6 +109,10 @@ fn field_reason(
         Kind::Secret if field.path.contains(ANNOTATION_RENEWED) => {
             Some("its certificates are due for renewal".to_owned())
         }
+        Kind::NetworkPolicy => {
+            Some("the stack changes `network_policy` or the ports that it opens".to_owned())
+        }
+        Kind::PodMonitor => Some("the stack changes `metrics`".to_owned()),
         Kind::StorageClass => {
             let mut tiers = stack.storage.values();
             let tier = tiers.find(|tier| stack.storage_class(tier) == key.name)?;
@@ -140,6 +144,9 @@ fn pool_reason(pool: &str, field: &FieldChange) -> Option<String> {
         SET_BY_TSINFRA.iter().find(|(fragment, _)| path.starts_with(fragment))
     {
         return Some((*reason).to_owned());
+    }
+    if path.contains(".ports[") || path.contains("[\"prometheus.io/") {
+        return Some(format!("the stack changes the ports or the metrics of pool `{pool}`"));
     }
     if path == ".spec.replicas" {
         let number = |value: &Option<Value>| value.as_ref().and_then(Value::as_u64).unwrap_or(0);

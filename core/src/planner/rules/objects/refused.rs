@@ -20,6 +20,9 @@ pub fn refuse(input: &PlanInput<'_>, key: &ObjectKey, why: &str) -> Findings {
     let help = match live.and_then(|live| foreign_field(live, &declared, why)) {
         Some((manager, field)) => remove_field_help(key, manager, field),
         None if why.contains(ALLOCATED) => port_conflict_help(input, key),
+        None if key.kind == Kind::PodMonitor && why.contains(crate::world::NOT_SERVED) => {
+            "install Prometheus Operator, or set `metrics.discovery` to `annotations`".to_owned()
+        }
         None if key.kind.is_namespaced() => "correct the stack".to_owned(),
         // A cluster-scoped object without the stack's label is not observed, so it may already exist.
         None => {

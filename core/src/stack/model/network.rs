@@ -1,0 +1,43 @@
+//! A cluster's `metrics` and `network_policy` options.
+
+use crate::k8s::object::Labels;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Metrics {
+    pub discovery: Discovery,
+    /// Extra labels of the PodMonitor, by which a Prometheus selects it.
+    pub labels: Labels,
+}
+
+/// How Prometheus finds the members. Using both methods would scrape each member twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Discovery {
+    PodMonitor,
+    Annotations,
+}
+
+impl Discovery {
+    pub const ALL: [Self; 2] = [Self::PodMonitor, Self::Annotations];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::PodMonitor => "pod-monitor",
+            Self::Annotations => "annotations",
+        }
+    }
+}
+
+/// The sources that may connect to a cluster, in addition to its own members and tsinfra's Jobs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AllowedSources {
+    pub clients: Vec<TrafficSource>,
+    pub scrapers: Vec<TrafficSource>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TrafficSource {
+    /// The pods with these labels, in the namespaces with these labels. `None` means the stack's namespace.
+    Pods { namespaces: Option<Labels>, labels: Labels },
+    /// A range of IP addresses in CIDR notation.
+    Addresses(String),
+}

@@ -1,0 +1,61 @@
+//! An engine's Prometheus exporter, and the alerts and dashboard panels that use its metrics.
+
+use crate::cluster::Role;
+use crate::engine::{Setting, Unsupported};
+
+/// The placeholder in a PromQL query for the label matchers that select one cluster's members.
+pub const MEMBERS: &str = "MEMBERS";
+
+pub struct Monitoring {
+    /// Returns the exporter of a member with this role and these settings, or the setting that prevents a scrape.
+    pub exporter: fn(Role, Setting<'_>) -> Result<Exporter, Unsupported>,
+    /// A sentence on what the exporter does not report, if that is important.
+    pub limitation: Option<&'static str>,
+    /// The alerts, in addition to those on Prometheus's own `up` metric, which every engine gets.
+    pub alerts: &'static [Alert],
+    pub panels: &'static [Panel],
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exporter {
+    pub port: u16,
+    pub path: &'static str,
+    /// True if the exporter uses HTTPS when the cluster has certificates.
+    pub uses_certificates: bool,
+    /// The settings that switch the exporter on.
+    pub settings: Vec<(&'static str, String)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Alert {
+    pub name: &'static str,
+    /// A PromQL query that contains [`MEMBERS`].
+    pub query: &'static str,
+    /// How long the query must return a result before the alert fires.
+    pub minutes: u32,
+    pub is_critical: bool,
+    /// The problem and the action. May use Prometheus's template variables.
+    pub description: &'static str,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Panel {
+    pub title: &'static str,
+    /// A PromQL query that contains [`MEMBERS`].
+    pub query: &'static str,
+    /// The series name, in Grafana's `{{label}}` syntax.
+    pub legend: &'static str,
+    /// Grafana's ID of the unit.
+    pub unit: &'static str,
+}
+
+impl Panel {
+    pub const fn new(
+        title: &'static str,
+        query: &'static str,
+        legend: &'static str,
+        unit: &'static str,
+    ) -> Self {
+        Self { title, query, legend, unit }
+    }
+}

@@ -1,0 +1,103 @@
+//! `tsinfra alerts` and `tsinfra dashboard`: print Prometheus rules and a Grafana dashboard, without contacting a cluster.
+
+use clap::Args;
+use db_engine::cluster::EngineKind;
+use db_engine::drivers::driver;
+
+use crate::cli::exit::{CommandError, Exit};
+use crate::cli::input::source;
+use crate::cli::offline::init;
+use crate::cli::options::{StackArgument, TargetOptions};
+use crate::cli::output::screen::Screen;
+use crate::render::monitoring;
+
+pub(crate) const ALERTS_EXAMPLES: &str = "\
+Examples:
+  # Write a rule file for Prometheus
+  tsinfra alerts stack.toml > tsinfra-rules.yaml
+
+  # Install the rules for Prometheus Operator
+  tsinfra alerts stack.toml --prometheus-rule | kubectl apply -f -
+
+The rules contain the number of members, so print them again after you scale a pool.";
+
+pub(crate) const DASHBOARD_EXAMPLES: &str = "\
+Examples:
+  # Write the dashboard for the stack's engine, to import into Grafana
+  tsinfra dashboard stack.toml > dashboard.json
+
+  # Write the dashboard for an engine, without a stack
+  tsinfra dashboard --engine kaiwudb > dashboard.json";
+
+/// Options of `alerts`.
+#[derive(Debug, Args)]
+pub(crate) struct AlertsOptions {
+    #[command(flatten)]
+    pub(crate) stack: StackArgument,
+    /// Print a PrometheusRule object for Prometheus Operator instead of a rule file
+    #[arg(long)]
+    pub(crate) prometheus_rule: bool,
+}
+
+/// Options of `dashboard`.
+#[derive(Debug, Args)]
+pub(crate) struct DashboardOptions {
+    #[command(flatten)]
+    pub(crate) stack: StackArgument,
+    /// The database engine: iotdb, tdengine or kaiwudb [default: the stack's only engine]
+    #[arg(long, value_parser = init::engine)]
+    pub(crate) engine: Option<EngineKind>,
+}
+
+pub(crate) fn alerts(
+    options: &AlertsOptions,
+    target: &TargetOptions,
+    screen: &Screen,
+) -> Result<Exit, CommandError> {
+    let stack = source::stack(&options.stack.stack, target)?.stack;
+    if stack.clusters.values().all(|cluster| cluster.metrics.is_none()) {
+        return Err(CommandError::new(
+            "no cluster in the stack sets `metrics`, so Prometheus has nothing to alert on",
+            "add `metrics = { discovery = \"pod-monitor\" }` to a cluster. See `tsinfra explain cluster.metrics`",
+        ));
+    }
+    for cluster in stack.clusters.values() {
+        let address = stack.cluster_address(&cluster.name);
+        match (&cluster.metrics, driver(cluster.engine).info().monitoring.limitation) {
+            (None, _) => screen.note(&format!(
+                "Note: {address} gets no rules, because it does not set `metrics`."
+            )),
+            (_, Some(limitation)) => screen.note(&format!("Note: {address}: {limitation}")),
+            (_, None) => {}
+        }
+    }
+    screen.print(&match options.prometheus_rule {
+        true => monitoring::prometheus_rule(&stack),
+        false => monitoring::rule_file(&stack),
+    });
+    Ok(Exit::Success)
+}
+
+pub(crate) fn dashboard(
+    options: &DashboardOptions,
+    target: &TargetOptions,
+    screen: &Screen,
+) -> Result<Exit, CommandError> {
+    let engine = match options.engine {
+        Some(engine) => engine,
+        None => {
+            let stack = source::stack(&options.stack.stack, target)?.stack;
+            let mut engines = stack.clusters.values().map(|cluster| cluster.engine);
+            let only =
+                engines.next().filter(|first| engines.all(|it| it.as_str() == first.as_str()));
+            only.ok_or_else(|| {
+                CommandError::new(
+                    "the stack does not use exactly one database engine, and a dashboard is for one engine",
+                    "choose the engine with `--engine iotdb`, `--engine tdengine` or `--engine kaiwudb`",
+                )
+            })?
+        }
+    };
+    screen.json_pretty(&monitoring::dashboard::json(engine));
+    Ok(Exit::Success)
+}
