@@ -83,7 +83,12 @@ pub fn next(
             return advice(why, command_for_plan(plan));
         }
     }
-    let Some(problem) = problem else { return replication::next(survey, invocation) };
+    let Some(problem) = problem else {
+        let moves = plan.filter(|_| !survey.desired.pods_to_move.is_empty());
+        let why = "Members share a node or a zone, although the stack sets `spread`.";
+        return replication::next(survey, invocation)
+            .or_else(|| advice(why.to_owned(), command_for_plan(moves?)));
+    };
     let HealthProblem { member, why, is_transient, is_explained_by_plan } = &problem;
     let Some(plan) = plan.filter(|_| !is_explained_by_plan) else {
         return advice(format!("{why}."), "plan STACK");

@@ -17,7 +17,7 @@ pub mod protection;
 pub mod scope;
 pub mod secret_settings;
 pub mod services;
-mod spread;
+pub mod spread;
 pub mod stateful_set;
 pub mod storage;
 
@@ -49,6 +49,8 @@ pub struct Desired {
     pub foreign_classes: BTreeMap<String, (Reclaim, String)>,
     /// The StatefulSets whose scale-in must wait for a later apply, each with the replica count that the stack requests.
     pub deferred: BTreeMap<ObjectKey, u32>,
+    /// The UIDs of the pods that must restart to restore `spread`.
+    pub pods_to_move: BTreeSet<String>,
     pub names: NameIndex,
 }
 
@@ -205,7 +207,19 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
         clusters.insert(cluster.name.clone(), desired_cluster(stack, observed, cluster));
     }
     let names = stack.names.clone();
-    Desired { objects, tiers, tier_users, hosts, clusters, foreign_classes, deferred, names }
+    let pods_to_move = BTreeSet::new();
+    let desired = Desired {
+        objects,
+        tiers,
+        tier_users,
+        hosts,
+        clusters,
+        foreign_classes,
+        deferred,
+        pods_to_move,
+        names,
+    };
+    Desired { pods_to_move: spread::report::pods_to_move(stack, &desired, observed), ..desired }
 }
 
 /// Returns warnings about PodDisruptionBudgets and NetworkPolicies that interfere with the stack's clusters.

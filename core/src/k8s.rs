@@ -6,3 +6,4 @@ pub mod object;
 pub mod fields;
 pub mod views;
 pub mod traffic;
+pub mod scheduling;

@@ -38,6 +38,7 @@ use toml::de::DeTable;
 
 pub use diagnostics::{Label, StackError, StackErrors};
 pub(crate) use model::POOL_NAME_MAX;
+pub use model::Spread;
 pub use model::network::{AllowedSources, Discovery, Metrics, TrafficSource};
 pub use model::{
     Cluster, Expose, ExposeKind, HELPER_IMAGE, Image, LocalVolume, PodIdentity, PodOptions, Pool,

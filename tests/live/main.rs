@@ -32,6 +32,7 @@ mod request_log;
 mod requests;
 mod permissions;
 mod sandbox;
+mod spread;
 mod stage;
 mod state;
 mod concurrent;

@@ -55,6 +55,7 @@ mod schema;
 mod selected;
 mod separation;
 mod sketch;
+mod spread;
 mod stale;
 mod waits;
 mod monitored;

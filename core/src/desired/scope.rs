@@ -33,6 +33,8 @@ pub fn scope(stack: &Stack) -> ReadScope {
         optional_lists: optional.map(list).collect(),
         gets,
         databases: members::databases(stack),
+        // The zones of the nodes determine the pod templates.
+        nodes: !has_local_tier && stack.clusters.values().any(|it| it.spread.is_some()),
         inventory: Some((stack.namespace.clone(), stack.name.clone())),
         ..ReadScope::default()
     }

@@ -1,6 +1,11 @@
 //! Chooses how strictly a pool's pods are spread over nodes. The spread is required unless that would keep a pod off
 //! the node that holds its volumes.
 
+pub mod layout;
+pub mod constraints;
+pub mod balance;
+pub mod report;
+
 use std::collections::BTreeMap;
 
 use super::storage::{self, TierHosts, hostname};

@@ -73,6 +73,7 @@ pub fn object(
         },
     });
     manifest["spec"]["template"] = template;
+    spread::constraints::add(&mut manifest, observed, (cluster, pool), &key);
     let volumes = pool.storage().map(|(content, storage)| {
         let purpose = match content {
             VolumeContent::Data => "",

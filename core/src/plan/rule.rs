@@ -100,6 +100,8 @@ rules! {
     ScaleIn = "scale-in",
     /// The database does not support the pool's `scale_out` mode.
     ScaleOut = "scale-out",
+    /// The Kubernetes nodes or the members' volumes do not allow the placement that `spread` requires.
+    Spread = "spread",
     /// A member would start with stale data from an earlier member or from a different database.
     StaleClaim = "stale-claim",
     /// `tsinfra restart` does not run while the stack has unapplied changes.

@@ -49,6 +49,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(static_volumes::check),
     Check::Pool(volume_owner::check),
     Check::AfterFindings(node_volumes::check),
+    Check::Pool(membership::spread::check),
     Check::Stack(directories::check),
     Check::Cluster(versions::check_version_changes),
     Check::Cluster(stale_claims::check),
@@ -66,6 +67,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Diff(claim_expansion::compute),
     Check::AfterChanges(removals::warn_permanent_members),
     Check::AfterChanges(tiers::warn_shared_nodes),
+    Check::Stack(membership::spread::warn_crowded),
 ];
 
 /// Computes the object changes of an apply, and the refusals and notes that do not depend on its steps.

@@ -205,6 +205,9 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     if let Some(durability) = cluster.durability {
         page.line(1, &format!("durability: {}", durability.as_str()));
     }
+    if let Some(spread) = cluster.spread {
+        page.line(1, &format!("spread: {}", spread.as_str()));
+    }
     if let Some(speed) = &cluster.migration_speed {
         page.line(1, &format!("region migration limit: {speed} per second"));
     }

@@ -293,10 +293,11 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
     for warning in advice::warnings(stack) {
         text.push_str(&format!("\n{}\n", wrap(&warning, "Warning: ", "      ")));
     }
-    for note in interference_warnings(stack, desired, observed) {
-        text.push_str(&format!("\n{}\n", wrap(&note, "Note: ", "      ")));
-    }
-    text
+    text + &notes(&interference_warnings(stack, desired, observed))
+}
+
+pub fn notes(notes: &[String]) -> String {
+    notes.iter().map(|note| ["\n", &wrap(note, "Note: ", "      "), "\n"].concat()).collect()
 }
 
 pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {

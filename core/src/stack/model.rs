@@ -219,6 +219,8 @@ pub struct Cluster {
     /// The point at which the database acknowledges a write. If `None`, a new cluster is synchronous and an existing
     /// cluster keeps its mode.
     pub durability: Option<Durability>,
+    /// The failure domains across which the members of each pool must be spread. If `None`, spreading is only preferred.
+    pub spread: Option<Spread>,
     /// The schema replication factor. 1 if the engine sets replication per database.
     pub schema_replication: u32,
     /// The data replication factor. 1 if the engine sets replication per database.
@@ -235,6 +237,24 @@ pub struct Cluster {
     pub expose: Expose,
     pub metrics: Option<network::Metrics>,
     pub network_policy: Option<network::AllowedSources>,
+}
+
+/// A kind of failure domain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Spread {
+    Node,
+    Zone,
+}
+
+impl Spread {
+    pub const ALL: [Self; 2] = [Self::Node, Self::Zone];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Node => "node",
+            Self::Zone => "zone",
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -83,6 +83,8 @@ pub struct EngineInfo {
     /// The environment variable for the cluster's ID, set once tsinfra's state records the ID. A member with this variable and an
     /// empty volume does not bootstrap a cluster. It waits until the database has dropped the member it replaces, then joins.
     pub cluster_id_variable: Option<&'static str>,
+    /// The start of the command-line argument that passes a member's zone, if the database places replicas by zone.
+    pub zone_argument: Option<&'static str>,
     /// True if new members can join only through the pool that bootstrapped the cluster. That pool then cannot be removed.
     pub joins_through_seed_pool: bool,
     /// True if a pool of control members (metadata voters) can be scaled in.

@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 use super::api_server::selectors::has_labels;
 use super::cluster::SimCluster;
 use super::controllers::nodes::{NODE_CPUS, NODE_MAX_PODS, NODE_MEMORY_GIB, add_node};
+use super::controllers::zones;
 use super::values::at;
 use tsinfra_core::desired::storage::policy;
 use tsinfra_core::k8s::object::{Kind, Labels, ObjectKey};
-use tsinfra_core::stack::{Pool, Stack, TierKind};
+use tsinfra_core::stack::{Pool, Spread, Stack, TierKind};
 
 /// The minimum number of nodes to provide for each node selector, so that three members can run on separate nodes.
 const MIN_NODES: usize = 3;
@@ -23,6 +24,8 @@ pub struct Prerequisites {
     pub node_groups: Vec<(Labels, usize)>,
     /// StorageClasses by name, each with its reclaim policy (`Delete` or `Retain`).
     pub classes: BTreeMap<String, String>,
+    /// True if every node must be in a zone.
+    pub has_zones: bool,
 }
 
 impl Prerequisites {
@@ -60,6 +63,12 @@ impl Prerequisites {
                 .map(|(_, node_count)| node_count)
                 .sum();
             prerequisites.node_groups.push((labels.clone(), MIN_NODES.max(required)));
+        }
+        for cluster in stack.clusters.values() {
+            prerequisites.has_zones |= cluster.spread == Some(Spread::Zone);
+            let own = cluster.pools.values().filter(|_| cluster.spread == Some(Spread::Node));
+            let groups = own.map(|pool| (pool.pod.node_selector.clone(), pool.nodes as usize));
+            prerequisites.node_groups.extend(groups);
         }
         let with_selector = pools().filter(|pool| !pool.pod.node_selector.is_empty());
         let mut seen = BTreeSet::new();
@@ -118,6 +127,17 @@ pub(super) fn add_missing(cluster: &mut SimCluster, prerequisites: &Prerequisite
     }
     for (labels, at_least) in &prerequisites.node_groups {
         label_nodes(cluster, labels, *at_least);
+    }
+    if prerequisites.has_zones {
+        let named = prerequisites.nodes.keys().map(|it| ObjectKey::cluster_scoped(Kind::Node, it));
+        zones::assign(cluster, &named.collect::<Vec<_>>());
+        // Each group spans all zones, so the group without labels comes last.
+        let groups: BTreeSet<&Labels> = prerequisites.node_groups.iter().map(|it| &it.0).collect();
+        for labels in groups.into_iter().rev().map(|it| json!(it)).chain([json!({})]) {
+            let is_in_group =
+                |_: &ObjectKey, node: &Value| has_labels(at(node, "/metadata/labels"), &labels);
+            zones::assign(cluster, &cluster.keys_where(Kind::Node, is_in_group));
+        }
     }
     for (name, policy) in &prerequisites.classes {
         add_class(cluster, name, policy);

@@ -8,6 +8,8 @@ use crate::cli::options::{StackArgument, TargetOptions};
 use crate::cli::output::delay::report_delays;
 use crate::cli::output::screen::Screen;
 use crate::cli::{planning, worlds};
+use crate::desired::spread;
+use crate::k8s::object::Kind;
 use crate::lock::StackLock;
 use crate::observed::ReadScope;
 use crate::plan::PlanPurpose;
@@ -55,6 +57,7 @@ pub(crate) fn run(
     let world = worlds::for_stack(stack, worlds::AccessMode::ReadOnly, screen)?;
     let extend_scope = |scope: &mut ReadScope| {
         scope.events_in = Some(stack.namespace.clone());
+        scope.nodes = !scope.lists.iter().any(|list| list.kind == Kind::Node);
         scope.gets.push(StackLock::key(&stack.namespace, &stack.name));
     };
     let request =
@@ -79,12 +82,19 @@ pub(crate) fn run(
         advice.explain_refused_replacement(&member, refusal, &source.invocation);
     }
     let StackSurvey { stack, desired, observed, .. } = &survey;
+    let crowded = spread::report::warnings(stack, desired, observed).into_iter();
+    let crowded: Vec<String> =
+        crowded.map(|it| source.invocation.expand_commands(&it.text)).collect();
     if options.json {
         let mut document = render::status::json(stack, desired, observed);
+        if let Some(notes) = document["notes"].as_array_mut() {
+            notes.extend(crowded.into_iter().map(Into::into));
+        }
         document["next"] = render::status::next_json(next.as_ref());
         screen.json_pretty(&document);
     } else {
         screen.print(&render::status::text(stack, desired, observed));
+        screen.print(&render::status::notes(&crowded));
         screen.print(&next.as_ref().map_or_else(String::new, render::status::next));
     }
     Ok(if options.detailed_exitcode && next.is_some() { Exit::Changes } else { Exit::Success })

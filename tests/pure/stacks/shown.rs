@@ -58,6 +58,7 @@ credentials = { secret = "history-login" }
 connect = { url = "http://gate.example:18080" }
 migration_speed = "17Mi"
 durability = "async"
+spread = "zone"
 
 [cluster.history.iotdb]
 schema_replication = 2
@@ -114,7 +115,7 @@ from = "storage.old-name"
 to = "storage.cloud"
 "#;
 
-const EXPECTED: [&str; 68] = [
+const EXPECTED: [&str; 69] = [
     "`plant`",
     "`hall`",
     "domain.example",
@@ -148,6 +149,7 @@ const EXPECTED: [&str; 68] = [
     "http://gate.example:18080",
     "migration limit: 17Mi per second",
     "durability: async",
+    "spread: zone",
     "schema replication 2",
     "data replication 1",
     "heartbeat_interval_in_ms = 1234",

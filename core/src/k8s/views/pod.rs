@@ -17,6 +17,14 @@ view! {
         spread_constraints: ListItems<'a, &'a Value> = "/spec/topologySpreadConstraints",
         /// Returns `whenUnsatisfiable` of the first topology spread constraint, which spreads pods across nodes.
         spread_policy: Option<&'a str> = "/spec/topologySpreadConstraints/0/whenUnsatisfiable",
+        required_anti_affinity: ListItems<'a, &'a Value> =
+            "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution",
+        preferred_anti_affinity: ListItems<'a, &'a Value> =
+            "/spec/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution",
+        /// Returns the terms of the required node affinity.
+        node_terms: ListItems<'a, &'a Value> =
+            "/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms",
+        tolerations: ListItems<'a, &'a Value> = "/spec/tolerations",
         volumes: ListItems<'a, PodVolumeView<'a>> = "/spec/volumes",
         containers: ListItems<'a, ContainerView<'a>> = "/spec/containers",
         init_containers: ListItems<'a, ContainerView<'a>> = "/spec/initContainers",

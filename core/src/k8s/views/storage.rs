@@ -43,6 +43,7 @@ view! {
 view! {
     StorageClassView {
         provisioner: Option<&'a str> = "/provisioner",
+        binding_mode: Option<&'a str> = "/volumeBindingMode",
         reclaim_policy: Option<&'a str> = "/reclaimPolicy",
     }
 }

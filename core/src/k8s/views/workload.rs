@@ -10,6 +10,7 @@ view! {
         /// Returns the desired number of pods.
         replicas: Option<i64> = "/spec/replicas",
         service_name: Option<&'a str> = "/spec/serviceName",
+        selector: Option<&'a Value> = "/spec/selector",
         template: PodView<'a> = "/spec/template",
         update_strategy: Option<&'a str> = "/spec/updateStrategy/type",
         rolling_update: Option<&'a Value> = "/spec/updateStrategy/rollingUpdate",

@@ -7,6 +7,8 @@ pub mod capacity;
 pub mod memory;
 pub mod removals;
 pub mod shape;
+pub mod node_fit;
+pub mod spread;
 pub mod quorum;
 pub mod rollout;
 pub mod node_volumes;

@@ -136,7 +136,7 @@ fn check_control(cluster: &Cluster, findings: &mut ErrorLog) {
         let error = StackError::new(format!("cluster `{}` has two `control` pools", cluster.name))
             .label(role(second), "second pool")
             .label(role(first), "first pool")
-            .help("all control members form one quorum. Put all control members in a single pool");
+            .help("all control members form one quorum. Put all control members in a single pool. To place them in separate zones, set `spread = \"zone\"` on the cluster");
         findings.report_conflict(error);
         return;
     }

@@ -5,6 +5,7 @@ pub(in crate::stack) mod network;
 use db_engine::cluster::{Durability, EngineKind};
 
 use super::{Key, ValueType, engine, pod, pool};
+use crate::stack::model::Spread;
 
 pub(super) const CLUSTER: Key = Key::new(
     "cluster",
@@ -24,7 +25,7 @@ pub(in crate::stack) fn cluster() -> Vec<Key> {
         .collect()
 }
 
-const COMMON_KEYS: [Key; 9] = [
+const COMMON_KEYS: [Key; 10] = [
     Key::new(
         "engine",
         ValueType::Keyword(engine::engine_names),
@@ -58,6 +59,15 @@ const COMMON_KEYS: [Key; 9] = [
     )
     .default("`sync` for a new cluster; an existing cluster keeps its mode")
     .example("\"sync\""),
+    Key::new(
+        "spread",
+        ValueType::Keyword(|| Spread::ALL.map(Spread::as_str).into()),
+        "Requires the members of each pool to run in separate failure domains. `zone` places them \
+         evenly across the zones of the Kubernetes nodes. `node` allows one member of a pool per \
+         Kubernetes node. Changing the key restarts all members.",
+    )
+    .default("members are spread across nodes, and preferably across zones")
+    .example("\"zone\""),
     Key::new(
         "image",
         ValueType::Table(|| IMAGE.into()),

@@ -139,23 +139,22 @@ pub static TOPICS: [Topic; 24] = [
         terms: &[
             "anti-affinity",
             "pod anti-affinity",
-            "spread",
             "topology",
             "topology spread constraints",
             "zone",
             "zones",
         ],
-        description: "tsinfra spreads the members of a pool across Kubernetes nodes, but not across zones. \
-             `pod.node_selector` restricts a pool to nodes with certain labels. To use several zones, you can \
-             declare one data pool per zone, with limits: a cluster has at most one `control` pool, and \
-             KaiwuDB, or TDengine without a `control` pool, has at most one `mixed` pool.",
+        description: "tsinfra spreads the members of a pool across Kubernetes nodes, and preferably across zones. \
+             To require even zones for every pool, set `spread = \"zone\"` on the cluster. To require one member \
+             per node, set `spread = \"node\"`. `pod.node_selector` restricts a pool to nodes with certain labels.",
         page: "zones.md",
     },
     Topic {
         title: "PodDisruptionBudget",
         terms: &["pdb", "disruption", "drain"],
         description: "tsinfra creates PodDisruptionBudgets for every cluster, so that `kubectl drain` evicts one member at \
-             a time. You cannot configure the budgets.",
+             a time. You cannot configure the budgets. `kubectl drain` needs `--delete-emptydir-data`, which \
+             deletes only scratch files.",
         page: "safety.md",
     },
     Topic {

@@ -11,7 +11,7 @@ use hyper::Uri;
 use crate::stack::diagnostics::{StackError, quoted};
 use crate::stack::findings::ErrorLog;
 use crate::stack::language::cluster as language;
-use crate::stack::model::{Cluster, Expose, ExposeKind, Image};
+use crate::stack::model::{Cluster, Expose, ExposeKind, Image, Spread};
 use crate::stack::names;
 use crate::stack::quantity::Quantity;
 use crate::stack::reader::{TomlTable, Value};
@@ -78,6 +78,10 @@ pub(super) fn read(name: String, value: &Value<'_>, findings: &mut ErrorLog) -> 
         let modes = Durability::ALL.map(|mode| (mode.as_str(), mode));
         cluster.durability = value.keyword("durability", &modes, findings);
     }
+    if let Some(value) = table.get("spread", findings) {
+        cluster.spread =
+            value.keyword("spread", &Spread::ALL.map(|it| (it.as_str(), it)), findings);
+    }
     cluster.migration_speed = read_migration_speed(&table, findings);
     cluster.image = read_image(&table, findings);
     let credentials = table.get("credentials", findings);
@@ -120,6 +124,7 @@ fn placeholder(name: String) -> Cluster {
         migration_speed: None,
         is_insecure: false,
         durability: None,
+        spread: None,
         schema_replication: 1,
         data_replication: 1,
         voters: 0,

@@ -14,11 +14,15 @@ use crate::sandbox::controllers::occupancy::{
 };
 use crate::sandbox::controllers::stateful_sets::owner_uid;
 use crate::sandbox::controllers::volumes::{self, ClaimBinding};
+use crate::sandbox::controllers::zones;
 use crate::sandbox::values::{at, list, put, text};
-use tsinfra_core::k8s::object::{Kind, LABEL_HOSTNAME, ObjectKey};
+use tsinfra_core::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_ZONE, ObjectKey};
 use tsinfra_core::stack::quantity::parse_milli;
 
 const SPREAD_MISMATCH: &str = "node(s) didn't match pod topology spread constraints";
+
+const PREFERRED_ANTI_AFFINITY: &str =
+    "/spec/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution";
 
 /// If a pod can run on at most this many hosts, the scheduler ranks only those hosts instead of scanning all nodes.
 const FEW_HOSTS_MAX: usize = 64;
@@ -71,7 +75,10 @@ pub(crate) fn run(cluster: &mut SimCluster) {
 
 fn bind_pod(cluster: &mut SimCluster, key: &ObjectKey, node: &str, bindings: Vec<ClaimBinding>) {
     volumes::bind_all(cluster, bindings, node);
+    let zone = zones::zone_of(cluster, node);
     cluster.modify("kube-scheduler", key, |pod| {
+        // The admission plugin `PodTopologyLabels` copies the zone.
+        zone.iter().for_each(|zone| put(pod, &["metadata", "labels", LABEL_ZONE], json!(zone)));
         put(pod, &["spec", "nodeName"], json!(node));
         put(pod, &["status", "conditions"], json!([{ "type": "PodScheduled", "status": "True" }]));
     });
@@ -115,6 +122,8 @@ struct SchedulingContext<'a> {
     spread: Vec<SpreadConstraint>,
     /// For each required anti-affinity term of the pod: the topology key, and a handle to the counts of matching pods.
     anti_affinity: Vec<(String, CountHandle)>,
+    /// The same for each preferred anti-affinity term.
+    avoided: Vec<(String, CountHandle)>,
 }
 
 /// A required topology spread constraint, with its current pod counts.
@@ -134,16 +143,19 @@ impl<'a> SchedulingContext<'a> {
     ) -> Self {
         occupancy.rank_for(owner_uid(pod));
         let spread = spread_constraints(cluster, occupancy, key, pod);
-        let anti_affinity = list(pod, REQUIRED_ANTI_AFFINITY).iter().map(|term| {
+        let mut count = |term: &Value| {
             let label = text(term, "/topologyKey");
             let query = (&key.namespace, label, at(term, "/labelSelector"));
             (label.to_owned(), occupancy.count_matching(cluster, query))
-        });
-        let anti_affinity = anti_affinity.collect();
-        Self { cluster, occupancy, free, key, pod, spread, anti_affinity }
+        };
+        let anti_affinity = list(pod, REQUIRED_ANTI_AFFINITY).iter().map(&mut count).collect();
+        let preferred = list(pod, PREFERRED_ANTI_AFFINITY).iter();
+        let avoided = preferred.map(|it| count(at(it, "/podAffinityTerm"))).collect();
+        Self { cluster, occupancy, free, key, pod, spread, anti_affinity, avoided }
     }
 
-    /// Chooses the feasible node with the fewest pods of the same controller, then with the fewest pods in total.
+    /// Chooses the feasible node by the pod's preferred anti-affinity, then by the fewest pods of the same controller, then by the
+    /// fewest pods in total.
     fn choose_node(&self) -> Result<(String, Vec<ClaimBinding>), String> {
         let total = || self.cluster.of_kind(Kind::Node).count();
         if let Some(reason) = volumes::unschedulable_reason(self.cluster, self.key, self.pod) {
@@ -154,21 +166,38 @@ impl<'a> SchedulingContext<'a> {
         let has_volumes = |node: &&Value| {
             claim.is_none_or(|claim| !self.free.candidates(claim, Some(node)).is_empty())
         };
-        let try_node =
-            |node| Some((text(node, "/metadata/name").to_owned(), self.filter(node).ok()?));
         let found = match self.candidate_hosts(claim) {
-            Some(hosts) => self
-                .occupancy
-                .emptiest_of_hosts(self.cluster, &hosts)
-                .into_iter()
-                .find_map(try_node),
-            None => nodes().filter(has_volumes).find_map(try_node),
+            Some(hosts) => self.best_of(self.occupancy.emptiest_of_hosts(self.cluster, &hosts)),
+            None => self.best_of(nodes().filter(has_volumes)),
         };
         found.ok_or_else(|| {
             let rejections: Vec<Rejection> =
                 nodes().filter_map(|node| self.filter(node).err()).flatten().collect();
             unschedulable_message(total(), &rejections)
         })
+    }
+
+    /// Returns the first feasible node among those with the fewest pods that the pod prefers to avoid.
+    fn best_of(
+        &self,
+        nodes: impl IntoIterator<Item = &'a Value>,
+    ) -> Option<(String, Vec<ClaimBinding>)> {
+        let mut best = None;
+        for node in nodes {
+            let counts = self.avoided.iter().filter_map(|(label, handle)| {
+                Some(self.occupancy.in_domain(handle, topology_domain(node, label)?))
+            });
+            let avoided: usize = counts.sum();
+            if best.as_ref().is_none_or(|(fewest, _)| avoided < *fewest)
+                && let Ok(bindings) = self.filter(node)
+            {
+                best = Some((avoided, (text(node, "/metadata/name").to_owned(), bindings)));
+                if avoided == 0 {
+                    break;
+                }
+            }
+        }
+        best.map(|(_, found)| found)
     }
 
     /// Returns the hosts that a pod's node selector or volumes restrict it to, if they are few. Avoids a slow scan of all nodes.
@@ -286,6 +315,7 @@ fn spread_constraints(
 ) -> Vec<SpreadConstraint> {
     let constraints = list(pod, "/spec/topologySpreadConstraints").iter();
     let required = constraints.filter(|one| text(one, "/whenUnsatisfiable") == "DoNotSchedule");
+    let labels: Vec<&str> = required.clone().map(|it| text(it, "/topologyKey")).collect();
     let spread = required.map(|constraint| {
         let label = text(constraint, "/topologyKey");
         let query = (&key.namespace, label, at(constraint, "/labelSelector"));
@@ -293,6 +323,7 @@ fn spread_constraints(
         let honors_taints = text(constraint, "/nodeTaintsPolicy") == "Honor";
         let eligible = occupancy.emptiest_first(cluster).filter(|node| {
             matches_node_affinity(pod, node)
+                && labels.iter().all(|label| topology_domain(node, label).is_some())
                 && !(honors_taints && untolerated_taint(pod, node).is_some())
         });
         let domains = eligible.filter_map(|node| topology_domain(node, label));

@@ -10,6 +10,7 @@ use crate::sandbox::api_server::selectors::matches_node_selector;
 use crate::sandbox::cluster::{SimCluster, is_terminating, uid};
 use crate::sandbox::controllers::free_volumes::{FreeVolumes, is_free, pinned_host};
 use crate::sandbox::controllers::stateful_sets::CONTROLLER_MANAGER;
+use crate::sandbox::controllers::zones;
 use crate::sandbox::values::{at, list, put, text};
 use tsinfra_core::k8s::object::{Kind, NO_PROVISIONER, ObjectKey};
 use tsinfra_core::stack::quantity::parse_milli;
@@ -117,7 +118,7 @@ pub(crate) fn bind_all(cluster: &mut SimCluster, bindings: Vec<ClaimBinding>, no
             let path = ["metadata", "annotations", "volume.kubernetes.io/selected-node"];
             put(claim, &path, json!(node));
         });
-        let volume = volume.or_else(|| provision(cluster, &claim));
+        let volume = volume.or_else(|| provision(cluster, &claim, zones::zone_of(cluster, node)));
         if let Some(volume) = volume {
             bind(cluster, &claim, &volume);
         }
@@ -178,12 +179,16 @@ fn is_free_for(volume: &Value, claim: &ObjectKey) -> bool {
                 && Some(text(owner, "/namespace")) == claim.namespace.as_deref())
 }
 
-fn provision(cluster: &mut SimCluster, claim_key: &ObjectKey) -> Option<ObjectKey> {
+fn provision(
+    cluster: &mut SimCluster,
+    claim_key: &ObjectKey,
+    zone: Option<String>,
+) -> Option<ObjectKey> {
     let claim = cluster.get(claim_key)?.clone();
     let class = storage_class(cluster, &claim)?;
     let provisioner = text(class, "/provisioner").to_owned();
     let name = format!("pvc-{}", uid(&claim));
-    let value = json!({
+    let mut value = json!({
         "apiVersion": "v1",
         "kind": "PersistentVolume",
         "metadata": {
@@ -201,6 +206,9 @@ fn provision(cluster: &mut SimCluster, claim_key: &ObjectKey) -> Option<ObjectKe
         },
         "status": { "phase": "Pending" },
     });
+    if let Some(zone) = zone {
+        value["spec"]["nodeAffinity"] = zones::volume_affinity(&zone);
+    }
     let key = ObjectKey::cluster_scoped(Kind::PersistentVolume, name);
     cluster.insert(&key, value, "csi-provisioner");
     Some(key)
@@ -293,7 +301,8 @@ fn reconcile_claim(cluster: &mut SimCluster, key: &ObjectKey, users: &ClaimUsers
     if text(claim, "/spec/volumeName").is_empty() {
         if immediate {
             let found = find_volume(cluster, &FreeVolumes::new(cluster), (key, claim), None, &[]);
-            let found = found.or_else(|| if is_static { None } else { provision(cluster, key) });
+            let found =
+                found.or_else(|| if is_static { None } else { provision(cluster, key, None) });
             if let Some(volume) = found {
                 bind(cluster, key, &volume);
             }

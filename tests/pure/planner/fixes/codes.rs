@@ -294,6 +294,10 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
                 .delete("PersistentVolumeClaim/tsdb/data-history-data-3")
                 .wait()
         }
+        Rule::Spread => user
+            .edit_stack(VERSION, &format!("{VERSION}\nspread = \"zone\""))
+            .expect_fix("label the nodes")
+            .inject(|world, stack| assert!(world.add_prerequisites(&Prerequisites::for_stack(stack)))),
         Rule::Unapplied => {
             let restart = |user: &User| {
                 block_on(requested::restart(&user.world, &stack(&user.text), None)).unwrap().0

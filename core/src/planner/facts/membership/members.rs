@@ -12,6 +12,7 @@ use crate::k8s::object::{
 };
 use crate::names;
 use crate::observed::{LiveObject, Member};
+use crate::plan::PlanPurpose;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::orphans;
 use crate::planner::facts::storage::expansion;
@@ -99,10 +100,16 @@ fn has_only_pending_restarts(input: &PlanInput<'_>, pool: &DesiredPool) -> bool 
         && !pods().any(|pod| has_old_template(input, pool, pod, false))
 }
 
+/// True if `tsinfra restart` names a pod of the pool, or if a pod must move to restore `spread`.
 pub fn is_restart_requested(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
     let requested = &input.stack.requested;
-    requested.command().is_some()
-        && input.observed.pods_of(&pool.stateful_set).any(|(_, pod)| requested.restarts(pod.uid()))
+    let restarts = |pod: &LiveObject| requested.restarts(pod.uid()) || must_move(input, pod);
+    (requested.command().is_some() || !input.desired.pods_to_move.is_empty())
+        && input.observed.pods_of(&pool.stateful_set).any(|(_, pod)| restarts(pod))
+}
+
+fn must_move(input: &PlanInput<'_>, pod: &LiveObject) -> bool {
+    input.purpose == PlanPurpose::Apply && input.desired.pods_to_move.contains(pod.uid())
 }
 
 /// True if `current` members of a pool are a majority of the metadata quorum. Always true for a pool without voters.
@@ -183,7 +190,7 @@ pub fn has_old_template(
     pod: &LiveObject,
     changes: bool,
 ) -> bool {
-    if input.stack.requested.restarts(pod.uid()) {
+    if input.stack.requested.restarts(pod.uid()) || must_move(input, pod) {
         return true;
     }
     if input.desired.is_pending_restart(&pool.stateful_set, pod) {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::desired::Desired;
+use crate::desired::{Desired, spread};
 use crate::k8s::object::Kind;
 use crate::observed::{LiveObject, Observed};
 use crate::planner::facts::databases::regions;
@@ -16,10 +16,15 @@ use crate::stack::{Pool, Stack};
 use crate::wording::bytes;
 
 /// True if the Nodes have not been listed yet (as with a stack without local volumes) but are needed: to check that new pods fit
-/// on a node, or to place replicas by zone.
+/// on a node, to find members that share a node or a zone, or to place replicas by zone.
 pub fn needs_node_list(stack: &Stack, desired: &Desired, observed: &Observed) -> bool {
     observed.of_kind(Kind::Node).next().is_none()
         && (!pools_with_new_pods(stack, desired, observed).is_empty()
+            || stack.requested.command().is_some()
+            || observed.of_kind(Kind::StatefulSet).any(|(key, live)| {
+                live.is_rolling() && desired.pending_restarts(observed, key).is_empty()
+            })
+            || spread::report::needs_nodes(desired, observed)
             || !regions::clusters_needing_replica_map(stack, desired, observed).is_empty())
 }
 

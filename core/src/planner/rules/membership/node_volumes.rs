@@ -12,6 +12,7 @@ use crate::planner::facts::storage::free_volumes::node_capacity::{self, NodeCapa
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::refusal::{RefusalDraft, consent_flags};
+use crate::stack::Spread;
 use crate::wording::count;
 
 /// Refuses new members if no single node has all the local volumes that they need. Earlier checks cover the overall totals.
@@ -55,6 +56,10 @@ fn capacity_refusal(
         let reason = reason(nodes, members, capacity, addresses);
         let is_spread_limited = nodes.accepted.keys().any(|node| nodes.spread_limit(node).is_some());
         let help = match (nodes.unschedulable.is_empty(), is_spread_limited) {
+            (true, true) if spread_of(nodes) == Some(Spread::Zone) => {
+                "add volumes so that every zone has the same number, label each node with its zone, or exclude the \
+                 zones without volumes with `pod.node_selector`"
+            }
             (true, true) => "add volumes on nodes that do not already run a member of this pool",
             (true, false) => {
                 "add the missing volumes to their tiers, so that each new member finds all its volumes on one node"
@@ -75,6 +80,10 @@ fn capacity_refusal(
         };
         RefusalDraft::new(reason, help).with_consents(consents)
     })
+}
+
+fn spread_of(nodes: &NodeCapacity<'_>) -> Option<Spread> {
+    nodes.input.model.pool(&nodes.pool.stateful_set)?.cluster.spread
 }
 
 fn reason(
@@ -113,7 +122,8 @@ fn describe_shortages(nodes: &NodeCapacity<'_>) -> Vec<String> {
             let all = count(all, "member");
             return Some(format!(
                 "{node} has volumes for {all} but accepts {accepted}, because the pool's members are spread across \
-                 nodes"
+                 {}s",
+                spread_of(nodes).unwrap_or(Spread::Node).as_str()
             ));
         }
         let mut left = free.clone();

@@ -21,7 +21,7 @@ use crate::planner::input::PlanInput;
 use crate::planner::model::pool::PoolModel;
 use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::node_volumes::describe_rejection;
-use crate::planner::rules::membership::replacements;
+use crate::planner::rules::membership::{node_fit, replacements};
 use crate::planner::rules::storage::terminating_claims;
 use crate::wording::count;
 
@@ -122,12 +122,18 @@ pub fn refuse_unsafe_restart(
 /// The reason that no member of an unchanged pool may restart: a terminating PVC would be deleted, or a member could not start
 /// again.
 pub fn restart_blocker(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> Option<String> {
-    let first = terminating_claims::refuse_restart(input, pool).refusals.pop_first();
-    let first = first.or_else(|| {
-        let pool = input.model.cluster(cluster)?.pools.iter().find(|it| it.name == pool.name)?;
-        refuse_unschedulable(input, pool).refusals.pop_first()
-    })?;
+    let first = restart_refusals(input, cluster, pool).refusals.pop_first()?;
     Some(format!("{}: {} ({})", first.address, first.reason, first.help))
+}
+
+/// The refusals behind [`restart_blocker`], for a restart that the user has requested.
+pub fn restart_refusals(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> Findings {
+    let found = terminating_claims::refuse_restart(input, pool);
+    let mut pools = input.model.cluster(cluster).into_iter().flat_map(|it| &it.pools);
+    match pools.find(|it| it.name == pool.name) {
+        Some(pool) if !found.is_refused() => refuse_unschedulable(input, pool),
+        _ => found,
+    }
 }
 
 /// Refuses a restart that would interrupt a member's decommissioning (safety rules 2 and 3). Returns true if the restart was
@@ -162,7 +168,9 @@ fn refuse_unschedulable(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
         let (node_name, is_gone) = directories::unschedulable_node(input, options, member)?;
         Some((member.key.clone(), node_name, is_gone))
     });
-    let Some((pod, node_name, is_gone)) = &stranded else { return found };
+    let Some((pod, node_name, is_gone)) = &stranded else {
+        return node_fit::refuse_restart(input, pool);
+    };
     let mut can_replace = false;
     let (why, help) = match is_gone {
         true => {

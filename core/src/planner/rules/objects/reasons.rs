@@ -4,8 +4,8 @@ use db_engine::cluster::VolumeContent;
 use serde_json::Value;
 
 use crate::k8s::object::{
-    ANNOTATION_CURRENT_ADDRESS, ANNOTATION_NAMES, ANNOTATION_RENEWED, Kind, LABEL_CLUSTER,
-    LABEL_POOL, ObjectKey, tier_address_annotation,
+    ANNOTATION_CURRENT_ADDRESS, ANNOTATION_NAMES, ANNOTATION_RENEWED, ANNOTATION_SPREAD, Kind,
+    LABEL_CLUSTER, LABEL_POOL, LABEL_ZONE, ObjectKey, tier_address_annotation,
 };
 use crate::observed::LiveObject;
 use crate::plan::FieldChange;
@@ -17,7 +17,8 @@ const VARIABLE: &str = ".env[name=";
 
 /// Maps fragments of StatefulSet field paths to the phrases that describe a change in a plan. Only lowercase environment
 /// variables count as settings, because tsinfra derives the uppercase ones from the pool's resources.
-const TOPICS: [(&str, &str); 18] = [
+const TOPICS: [(&str, &str); 19] = [
+    (ANNOTATION_SPREAD, "a different `spread`"),
     (".template.metadata.labels[\"tsinfra.dev/serves-clients\"]", "a different role"),
     (".template.metadata.labels[\"tsinfra.dev/quorum-domain\"]", "a different role"),
     (".spec.resources.requests.storage", "a different storage size"),
@@ -71,7 +72,11 @@ pub fn update_reason(
     fields: &[FieldChange],
 ) -> String {
     let mut reasons: Vec<String> = Vec::new();
-    for field in fields {
+    // A different `spread` accounts for all changes to the scheduling rules.
+    let sets_spread = fields.iter().any(|field| field.path.contains(ANNOTATION_SPREAD));
+    let is_rule = |field: &FieldChange| field.path.contains(".topologySpreadConstraints");
+    for field in fields.iter().filter(|it| !(sets_spread && is_rule(it) && it.drifted_by.is_none()))
+    {
         let reason = match &field.drifted_by {
             Some(manager) => Some(format!("`{manager}` changed a field that the stack manages")),
             None => field_reason(stack, key, live, field),
@@ -140,6 +145,14 @@ fn rename_reason(field: &FieldChange) -> Option<String> {
 
 fn pool_reason(pool: &str, field: &FieldChange) -> Option<String> {
     let path = field.path.as_str();
+    let has_zones =
+        |value: &Option<Value>| value.iter().any(|it| it.to_string().contains(LABEL_ZONE));
+    if path.contains(".topologySpreadConstraints")
+        && (path.contains(LABEL_ZONE) || has_zones(&field.before) != has_zones(&field.after))
+    {
+        let reason = "even zones can be required only while the members' volumes allow them";
+        return Some(reason.to_owned());
+    }
     if let Some((_, reason)) =
         SET_BY_TSINFRA.iter().find(|(fragment, _)| path.starts_with(fragment))
     {

@@ -86,6 +86,11 @@ impl<'a> RollingRestart<'a> {
         let (mut ready, broken) = (self.ready.clone(), &self.broken);
         let set = input.observed.objects.get(&pool.stateful_set);
         if let Some(why) = &self.blocker {
+            if input.stack.requested.command().is_some()
+                && facts::membership::members::is_restart_requested(input, pool)
+            {
+                return plan.findings.merge(quorum::restart_refusals(input, cluster, pool));
+            }
             let members = count(ready.len() + broken.len(), pool.title);
             plan.findings.note_for(
                 [&pool.stateful_set],
@@ -96,8 +101,12 @@ impl<'a> RollingRestart<'a> {
             );
             return;
         }
-        let requested = facts::membership::members::is_restart_requested(input, pool)
-            .then_some("you requested a restart");
+        let requested = facts::membership::members::is_restart_requested(input, pool).then_some(
+            match input.desired.pods_to_move.is_empty() {
+                true => "you requested a restart",
+                false => "the member must move to another node to restore `spread`",
+            },
+        );
         let why = because.filter(|_| set.is_some()).or(requested);
         let why = why.unwrap_or(
             "its pod template is outdated, and Kubernetes does not replace the pod automatically",

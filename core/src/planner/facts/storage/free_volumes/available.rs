@@ -62,7 +62,7 @@ impl<'a> AvailableVolumes<'a> {
         let spread = PoolSpread::for_pool(input, pool);
         let mut lacking = self.new_member_count(pool);
         for (node, slots) in &self.slots {
-            if lacking == 0 {
+            if lacking == 0 || pool.cluster.spread.is_some() {
                 break;
             }
             if why_unschedulable(input, pool.declared, node).is_none() {

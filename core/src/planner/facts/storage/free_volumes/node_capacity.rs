@@ -10,7 +10,7 @@ use crate::planner::facts::storage::free_volumes;
 use crate::planner::facts::storage::free_volumes::available::{
     self, AvailableVolumes, NodeVolumes, group_by_node, take_smallest,
 };
-use crate::planner::facts::storage::free_volumes::spread::PoolSpread;
+use crate::planner::facts::storage::free_volumes::spread::{PoolSpread, limit_to_spread_key};
 use crate::planner::input::PlanInput;
 use crate::planner::model::pool::PoolModel;
 use crate::stack::{Pool, Storage, Tier};
@@ -95,6 +95,7 @@ impl<'a> NodeCapacity<'a> {
         if let Some(spread) = PoolSpread::for_pool(input, pool) {
             spread.with_empty_nodes(input, &pool.declared.pod).limit(&mut accepted);
         }
+        limit_to_spread_key(input, pool, &mut accepted);
         Self { input, pool, stock, unschedulable, accepted }
     }
 

@@ -3,14 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use crate::desired::spread::layout::{PoolLayout, domain};
 use crate::desired::storage::{self, hostname};
 use crate::k8s::object::Kind;
 use crate::k8s::views::StatefulSetView;
 use crate::planner::facts::objects::nodes;
-use crate::planner::facts::storage::free_volumes;
+use crate::planner::facts::storage::{directories, free_volumes};
 use crate::planner::input::PlanInput;
 use crate::planner::model::pool::PoolModel;
-use crate::stack::PodOptions;
+use crate::stack::{PodOptions, Spread};
 
 /// The number of a pool's members on each node.
 pub struct PoolSpread(pub BTreeMap<String, usize>);
@@ -21,6 +22,10 @@ impl PoolSpread {
         if StatefulSetView(pool.manifest).template().spread_policy() != Some("DoNotSchedule") {
             return None;
         }
+        Some(Self::on_nodes(input, pool))
+    }
+
+    fn on_nodes(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Self {
         let mut members: BTreeMap<String, usize> = BTreeMap::new();
         for member in &pool.members {
             let member_claims = member.storage.iter().map(|volume| &volume.key);
@@ -36,7 +41,7 @@ impl PoolSpread {
                 *members.entry(node).or_default() += 1;
             }
         }
-        Some(Self(members))
+        Self(members)
     }
 
     /// Adds a count of zero for each node that accepts the pool's pods but has none of its members.
@@ -61,5 +66,45 @@ impl PoolSpread {
 
     pub fn members_on(&self, node: &str) -> usize {
         self.0.get(node).copied().unwrap_or(0)
+    }
+}
+
+/// Lowers each node's capacity in `slots` to what the cluster's `spread` allows: one member per node, or even zones.
+pub fn limit_to_spread_key(
+    input: &PlanInput<'_>,
+    pool: &PoolModel<'_>,
+    slots: &mut BTreeMap<String, usize>,
+) {
+    let Some(spread) = pool.cluster.spread else { return };
+    let members = PoolSpread::on_nodes(input, pool);
+    if spread == Spread::Node {
+        for (node, slots) in slots {
+            *slots = usize::from(*slots > 0 && members.members_on(node) == 0);
+        }
+        return;
+    }
+    let layout =
+        PoolLayout::new(input.observed, &pool.cluster.name, &pool.stateful_set, pool.manifest);
+    if !layout.rules.iter().any(|rule| rule.level == Spread::Zone) {
+        return;
+    }
+    let node = |name: &str| directories::find_node(input.observed, name);
+    // The scheduler counts only the nodes that accept the pod now.
+    let zone =
+        |name: &str| domain(node(name).filter(|it| layout.mismatch(it).is_none())?, Spread::Zone);
+    let by_zone = |by_node: &BTreeMap<String, usize>| {
+        let zones = layout.open_nodes().iter().filter_map(|node| domain(node, Spread::Zone));
+        let mut sums: BTreeMap<String, usize> = zones.map(|it| (it.to_owned(), 0)).collect();
+        for (zone, count) in by_node.iter().filter_map(|(node, it)| Some((zone(node)?, it))) {
+            *sums.entry(zone.to_owned()).or_default() += count;
+        }
+        sums
+    };
+    let mut room = by_zone(slots);
+    PoolSpread(by_zone(&members.0)).limit(&mut room);
+    for (node, slots) in slots {
+        let left = zone(node).and_then(|zone| room.get_mut(zone));
+        *slots = left.as_deref().map_or(0, |left| (*left).min(*slots));
+        left.into_iter().for_each(|left| *left -= *slots);
     }
 }

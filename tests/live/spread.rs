@@ -1,0 +1,176 @@
+//! Tests placement across nodes and zones with the real scheduler.
+
+use std::time::Duration;
+
+use serde_json::json;
+use tsinfra::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
+use tsinfra::observed::{LiveObject, ReadScope};
+
+use crate::kubernetes::{self, KubernetesEnv};
+use crate::process::pause;
+use crate::stage::TestEnv;
+
+const CLOUD: &str = include_str!("stacks/cloud.toml");
+const POLLS_MAX: u32 = 240;
+
+/// A stack with its own tainted nodes. The first letter of a node's short name is its zone.
+struct ZonedSite {
+    stage: KubernetesEnv,
+    name: &'static str,
+    nodes: &'static [&'static str],
+}
+
+impl ZonedSite {
+    fn new(name: &'static str, nodes: &'static [&'static str]) -> Self {
+        let site = Self { stage: KubernetesEnv::enter(name), name, nodes };
+        for node in nodes {
+            let key = site.node(node);
+            site.stage
+                .add_tainted_node(&key.name, &json!([{ "key": name, "effect": "NoSchedule" }]));
+            let labels = json!({ "site": name, LABEL_ZONE: &node[..1] });
+            site.stage.edit_as("kubectl-label", &key, &json!({ "metadata": { "labels": labels } }));
+        }
+        site
+    }
+
+    fn node(&self, short: &str) -> ObjectKey {
+        ObjectKey::cluster_scoped(Kind::Node, format!("{}-{short}", self.name))
+    }
+
+    /// Writes the stack with more cluster keys, and more labels in the node selector.
+    fn write(&self, keys: &str, selector: &str, data_nodes: u32) {
+        let name = self.name;
+        let pod = format!(
+            "pod = {{ node_selector = {{ site = \"{name}\"{selector} }}, tolerations = [{{ key = \"{name}\", operator = \"Exists\" }}] }}"
+        );
+        let text =
+            CLOUD.replace("NAME", name).replace("version =", &format!("{keys}\n{pod}\nversion ="));
+        self.stage.write("stack.toml", &text.replace("3 # data", &data_nodes.to_string()));
+    }
+
+    #[track_caller]
+    fn run(&self, arguments: &[&str], code: i32) -> String {
+        let run = self.stage.tsinfra(arguments);
+        assert_eq!(run.code, Some(code), "{arguments:?}: {}", run.text);
+        run.unwrapped()
+    }
+
+    fn get(&self, key: &ObjectKey) -> Option<LiveObject> {
+        let scope = ReadScope { gets: vec![key.clone()], ..ReadScope::default() };
+        self.stage.observe(&scope).objects.get(key).cloned()
+    }
+
+    fn pods(&self, pool: &str) -> Vec<(ObjectKey, LiveObject)> {
+        let key = |it| ObjectKey::namespaced(Kind::Pod, self.name, format!("db-{pool}-{it}"));
+        (0..6).map(key).filter_map(|key| self.get(&key).map(|pod| (key, pod))).collect()
+    }
+
+    /// Returns the sorted zones of a pool's pods, from the label that Kubernetes copies from their nodes.
+    fn zones(&self, pool: &str) -> String {
+        let pods = self.pods(pool);
+        let mut zones: Vec<&str> = pods.iter().filter_map(|(_, it)| it.label(LABEL_ZONE)).collect();
+        zones.sort_unstable();
+        zones.concat()
+    }
+
+    fn cordon(&self, node: &str, is_cordoned: bool) {
+        let patch = json!({ "spec": { "unschedulable": is_cordoned } });
+        self.stage.edit_as("kubectl-cordon", &self.node(node), &patch);
+    }
+
+    /// Moves the DataNodes off a node, and uncordons the node.
+    fn drain(&self, node: &str) {
+        self.cordon(node, true);
+        let name = self.node(node).name;
+        let is_there = |pod: &LiveObject| pod.as_pod().node_name() == Some(&name);
+        for (key, _) in self.pods("data").iter().filter(|(_, pod)| is_there(pod)) {
+            kubernetes::delete(self.stage.kubeconfig(), key);
+            let has_moved = (0..POLLS_MAX).any(|_| {
+                pause(Duration::from_millis(250));
+                self.get(key).is_some_and(|pod| pod.is_serving() && !is_there(&pod))
+            });
+            assert!(has_moved, "{key} does not start on another node");
+        }
+        self.cordon(node, false);
+    }
+
+    /// Ties each DataNode's volume to the zone of its pod, as a cloud's CSI driver does.
+    fn tie_volumes(&self) {
+        for (key, pod) in self.pods("data") {
+            let claim = format!("data-{}", key.name);
+            let claim =
+                self.get(&ObjectKey::namespaced(Kind::PersistentVolumeClaim, self.name, claim));
+            let claim = claim.expect("a PVC");
+            let volume = claim.as_claim().volume_name().expect("a volume");
+            let zone =
+                json!({ "key": LABEL_ZONE, "operator": "In", "values": [pod.label(LABEL_ZONE)] });
+            let affinity =
+                json!({ "required": { "nodeSelectorTerms": [{ "matchExpressions": [zone] }] } });
+            let volume = ObjectKey::cluster_scoped(Kind::PersistentVolume, volume);
+            self.stage.edit_as("csi", &volume, &json!({ "spec": { "nodeAffinity": affinity } }));
+        }
+    }
+
+    fn remove(self) {
+        self.run(&["destroy", "--auto-approve"], 0);
+        self.nodes
+            .iter()
+            .for_each(|it| kubernetes::delete(self.stage.kubeconfig(), &self.node(it)));
+    }
+}
+
+const APPLY: [&str; 2] = ["apply", "--auto-approve"];
+const ZONE: &str = "spread = \"zone\"";
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn members_spread_across_zones_and_stay_with_their_volumes() {
+    let site = ZonedSite::new("zonal", &["a1", "a2", "a3", "a4", "b1", "c1"]);
+    site.write("", "", 3);
+    site.run(&APPLY, 0);
+    assert_eq!([site.zones("config"), site.zones("data")], ["abc"; 2]);
+
+    site.tie_volumes();
+    site.write("", &format!(", \"{LABEL_ZONE}\" = \"a\""), 3);
+    assert!(site.run(&["plan"], 4).contains("No node there matches the pod's node selector"));
+    site.write("", "", 3);
+    site.cordon("b1", true);
+    assert!(site.run(&["restart", "--auto-approve"], 4).contains("zonal-b1 is cordoned"));
+    site.cordon("b1", false);
+
+    site.write(ZONE, "", 6);
+    site.run(&APPLY, 0);
+    assert_eq!([site.zones("config"), site.zones("data")], ["abc", "aabbcc"]);
+    site.run(&["plan", "--detailed-exitcode"], 0);
+    site.remove();
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn members_are_separated_after_a_drain() {
+    let site = ZonedSite::new("drained", &["a1", "b1", "c1"]);
+    site.write("", "", 3);
+    site.run(&APPLY, 0);
+    site.drain("a1");
+    site.run(&["plan", "--detailed-exitcode"], 0);
+    let status = site.run(&["status"], 0);
+    let mut words = status.split([' ', '`']).skip_while(|word| *word != "restart");
+    let member = words.find(|word| word.starts_with("db-data-")).expect(&status);
+    site.run(&["restart", "stack.toml", member, "--auto-approve"], 0);
+    assert_eq!(site.zones("data"), "abc");
+
+    site.write(ZONE, "", 3);
+    site.run(&APPLY, 0);
+    site.drain("b1");
+    assert!(site.run(&["status", "--detailed-exitcode"], 2).contains("share the zone"));
+    site.run(&APPLY, 0);
+    assert_eq!(site.zones("data"), "abc");
+    site.run(&["plan", "--detailed-exitcode"], 0);
+
+    site.write("spread = \"node\"", "", 4);
+    assert!(site.run(&["plan"], 4).contains("(spread)"));
+    site.write("spread = \"node\"", "", 3);
+    site.run(&APPLY, 0);
+    site.run(&["plan", "--detailed-exitcode"], 0);
+    site.remove();
+}
