@@ -294,7 +294,7 @@ pub struct ClusterSpec {
     pub voters: u32,
     /// The addresses of the compute-only members.
     pub compute_members: Vec<String>,
-    /// The declared databases, by name (TDengine, KaiwuDB).
+    /// The declared databases, by name.
     pub databases: BTreeMap<String, DatabaseSpec>,
     /// The addresses of the storage members whose pool sets `scale_out = "split"`.
     pub split_for: Vec<String>,
@@ -317,7 +317,7 @@ impl ClusterSpec {
 }
 
 /// One database inside a cluster, as a stack declares it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DatabaseSpec {
     pub replicas: u32,
     /// The number of region groups at creation. `None` uses the engine's default.
@@ -326,6 +326,8 @@ pub struct DatabaseSpec {
     pub retention_days: Option<u32>,
     /// Whether the database is relational rather than time-series (KaiwuDB).
     pub is_relational: bool,
+    /// The canonical values of the declared options from the engine's option table. Omitted options are left unchanged.
+    pub options: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

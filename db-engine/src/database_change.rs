@@ -1,7 +1,7 @@
 //! Statements that reconcile a database with its stack (voters, databases, region placement), and the conditions that show their
 //! completion.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +95,9 @@ pub enum DatabaseCondition {
         #[serde(rename = "keep_days")]
         retention_days: Option<u32>,
     },
+    /// The database exists, and has these values in [`Topology::database_options`].
+    #[serde(rename = "options")]
+    OptionsSet { database: String, options: BTreeMap<String, String> },
     /// The database has this durability in [`Topology::database_durability`].
     #[serde(rename = "durable")]
     DurabilitySet {
@@ -147,6 +150,7 @@ impl DatabaseCondition {
             | Self::NoPlacementConstraint
             | Self::GroupSplit { .. }
             | Self::DatabaseReady { .. }
+            | Self::OptionsSet { .. }
             | Self::DurabilitySet { .. }
             | Self::DefaultReplicas { .. }
             | Self::SettingApplied { .. }
@@ -181,6 +185,7 @@ impl DatabaseCondition {
                     retention_days.map(|days| format!(" and retains data for {days} days"));
                 format!("the database is ready{replicas}{}", retention.unwrap_or_default())
             }
+            Self::OptionsSet { .. } => "the database exists with the requested options".to_owned(),
             Self::DurabilitySet { .. } => {
                 "the database reports the requested WAL options".to_owned()
             }
@@ -278,6 +283,19 @@ impl DatabaseCondition {
                 }
                 if !seen.is_ready {
                     return Err(format!("database `{database}` is being created"));
+                }
+            }
+            Self::OptionsSet { database, options } => {
+                let Some(seen) = topology.database_options.get(database) else {
+                    let missing = || format!("database `{database}` does not exist yet");
+                    return Err(topology.database_error.clone().unwrap_or_else(missing));
+                };
+                if let Some((name, _)) =
+                    options.iter().find(|(name, it)| seen.get(*name) != Some(it))
+                {
+                    return Err(format!(
+                        "`{name}` of database `{database}` does not have the new value yet"
+                    ));
                 }
             }
             Self::DurabilitySet { database, is_sync } => {

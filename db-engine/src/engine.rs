@@ -1,5 +1,6 @@
 //! The interface that every database implements: its constants in [`EngineInfo`], and one trait per topic for its behaviour.
 
+pub mod database_option;
 mod stack_keys;
 mod replication;
 mod monitoring;
@@ -23,7 +24,7 @@ pub use protocol::{CommandOutput, GrpcCall, HttpRequest, PodCommand, Protocol, R
 pub use releases::{Releases, UpgradeError};
 pub use replication::{LagSource, Replication, Setting, UNCLEAN_STOP};
 pub use settings::EngineSettings;
-pub use stack_keys::{CountKey, CountKind, DatabaseKeys, EngineCount};
+pub use stack_keys::{CountKey, CountKind, DatabaseKeys, EngineCount, OptionConflict};
 pub use topology_queries::{Outage, OutageCause, ResponseError, TopologyQueries};
 pub use workloads::{StopDelay, Workloads};
 

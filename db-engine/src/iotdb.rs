@@ -2,6 +2,7 @@
 
 pub mod separate_volumes;
 pub mod compute;
+pub mod databases;
 mod info;
 pub mod decommission;
 pub mod force_remove;
@@ -120,7 +121,7 @@ impl TopologyQueries for Iotdb {
     }
 
     fn detail_statements(&self, topology: &Topology) -> Vec<Statement> {
-        stability::detail_statements(topology)
+        [stability::detail_statements(topology), databases::statements(&topology.version)].concat()
     }
 
     fn read_details(
@@ -128,6 +129,12 @@ impl TopologyQueries for Iotdb {
         responses: &[Answer],
         topology: Topology,
     ) -> Result<Topology, ResponseError> {
+        // The last stability query lists the tree-model databases. Only declared databases depend on these responses.
+        let lists = responses.get(stability::detail_statements(&topology).len() - 1..);
+        let topology = match databases::read(lists.unwrap_or_default(), &topology.version) {
+            Ok(database_options) => Topology { database_options, database_error: None, ..topology },
+            Err(error) => Topology { database_error: Some(error.to_string()), ..topology },
+        };
         stability::read(responses, topology)
     }
 
@@ -151,7 +158,16 @@ impl Bootstrap for Iotdb {
         _voter_candidates: &[String],
         topology: &Topology,
     ) -> Result<Vec<DatabaseChange>, Vec<Unsupported>> {
-        Ok(compute::pending_changes(cluster, topology))
+        // Compute members are ReadOnly before a new database can place regions on them.
+        Ok([
+            compute::pending_changes(cluster, topology),
+            databases::pending_changes(cluster, topology)?,
+        ]
+        .concat())
+    }
+
+    fn warnings(&self, cluster: &ClusterSpec, topology: &Topology) -> Vec<String> {
+        databases::warnings(cluster, topology)
     }
 }
 

@@ -7,6 +7,7 @@ pub mod decommission;
 pub mod lifecycle;
 pub mod force_remove;
 pub mod moves;
+pub mod options;
 mod password;
 pub mod pending_changes;
 pub mod releases;

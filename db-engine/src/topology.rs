@@ -42,6 +42,12 @@ pub struct Topology {
     /// The durability of each database, if the engine configures durability per database (TDengine).
     #[serde(skip)]
     pub database_durability: BTreeMap<String, Durability>,
+    /// The canonical option values of each user database, if the engine has an option table (TDengine, IoTDB).
+    #[serde(skip)]
+    pub database_options: BTreeMap<String, BTreeMap<String, String>>,
+    /// Why `database_options` is unknown, if only the queries for the databases failed (IoTDB).
+    #[serde(skip)]
+    pub database_error: Option<String>,
     /// The addresses of the members that hold each region group, if tsinfra can place replicas with statements (IoTDB: regions;
     /// TDengine: vgroups). Omits groups that are moving or have no leader.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -124,6 +124,7 @@ fn probe_spec(topology: &Topology, keep_days: u32) -> ClusterSpec {
         groups: Some(1),
         retention_days: Some(keep_days),
         is_relational: false,
+        options: [].into(),
     };
     ClusterSpec {
         name: "probe".to_owned(),

@@ -12,6 +12,7 @@ mod certificates;
 mod recovery;
 mod compute_nodes;
 mod custom_names;
+mod declared_databases;
 mod dnodes;
 mod drift;
 mod deleted_claims;

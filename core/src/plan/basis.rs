@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::engine::database_option::{MINUTE_MS, ttl_ms};
 use db_engine::engine::{MemberState, Topology, TopologyMember, host};
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +45,8 @@ pub struct MembershipSnapshot {
     pub cluster_id: String,
     /// Whether each member was running, by address.
     pub members: BTreeMap<String, bool>,
-    /// The replica count and the retention in days of each database, if the engine sets them per database.
+    /// The replica count and the retention in days of each database, if the engine sets them per database. An
+    /// IoTDB database is listed only if it has a TTL, with no replicas and the TTL in minutes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub databases: BTreeMap<String, (u32, Option<u32>)>,
 }
@@ -54,9 +56,14 @@ impl MembershipSnapshot {
         let running = |member: &TopologyMember| member.state == MemberState::Running;
         let members = topology.members.iter();
         let databases = topology.databases.iter();
+        let ttls = topology.database_options.iter().filter_map(|(name, options)| {
+            let minutes = u32::try_from(ttl_ms(options)? / MINUTE_MS).ok()?;
+            Some((name.clone(), (0, Some(minutes))))
+        });
         Self {
             databases: databases
                 .map(|(name, it)| (name.clone(), (it.replicas, it.keep_days)))
+                .chain(ttls)
                 .collect(),
             cluster_id: topology.cluster_id.clone(),
             members: members.map(|(address, one)| (address.clone(), running(one))).collect(),
@@ -88,7 +95,8 @@ impl MembershipSnapshot {
             return Some(format!("reports cluster ID {is} instead of {was}"));
         }
         let has_changed = |(name, was): &(&String, &(u32, Option<u32>))| {
-            current.databases.get(*name).is_some_and(|is| is != *was)
+            // If a TTL was removed, a plan that extends it would delete data without consent.
+            current.databases.get(*name).map_or(was.0 == 0, |is| is != *was)
         };
         if let Some((name, _)) = self.databases.iter().find(has_changed) {
             return Some(format!(

@@ -174,16 +174,19 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     let group = driver(cluster.engine).info().terms.group;
     for (name, database) in &cluster.databases {
         let groups = database.groups.map(|it| format!(", {}", count(it as usize, group)));
+        let options =
+            database.options.iter().map(|(name, value)| [", ", name, " ", value].concat());
         let keep =
             database.retention_days.map(|it| format!(", retention {}", count(it as usize, "day")));
         page.line(
             1,
             &format!(
-                "database `{name}`: {}{}{}{}",
+                "database `{name}`: {}{}{}{}{}",
                 if database.is_relational { "relational, " } else { "" },
                 count(database.replicas as usize, "replica"),
                 groups.unwrap_or_default(),
                 keep.unwrap_or_default(),
+                options.collect::<String>(),
             ),
         );
     }

@@ -27,8 +27,8 @@ pub struct EngineInfo {
 
     /// The numeric keys in `[cluster.NAME.ENGINE]`.
     pub engine_counts: &'static [EngineCount],
-    /// The keys that `[cluster.NAME.database.NAME]` accepts. `Err` holds advice for the user if stacks cannot declare databases.
-    pub database_keys: Result<&'static DatabaseKeys, &'static str>,
+    /// The keys that `[cluster.NAME.database.NAME]` accepts.
+    pub database_keys: &'static DatabaseKeys,
     pub has_durability: bool,
     /// The engine's dialects, if it has several. A cluster's dialect cannot change.
     pub dialects: &'static [KaiwudbVariant],

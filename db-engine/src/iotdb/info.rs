@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::cluster::Role;
 use crate::engine::{CountKey, CountKind, EngineCount, EngineInfo, EngineTerms, RoleTitle};
-use crate::iotdb::{Iotdb, queries, releases, replication, settings};
+use crate::iotdb::{Iotdb, databases, queries, releases, replication, settings};
 use crate::placement::separation::Separation;
 use crate::statement::Statement;
 
@@ -69,9 +69,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     monitoring: &monitoring::MONITORING,
     memory_use: "increase `resources.memory`: it must cover the Java heap, direct memory and JVM overhead",
     engine_counts: &COUNTS,
-    database_keys: Err(
-        "remove this table. IoTDB creates a database automatically on the first write",
-    ),
+    database_keys: &databases::KEYS,
     has_durability: true,
     dialects: &[],
     insecure_key: None,

@@ -13,7 +13,7 @@ use crate::statement::{Answer, QuerySpec, Statement};
 
 pub use shows::{
     ALL_TTL, CLUSTER, CLUSTER_DETAILS, CLUSTER_ID, CONFIG_NODES, DATA_NODES, DATABASES,
-    DATABASES_DETAILS, REGIONS, VARIABLES, VERSION,
+    DATABASES_DETAILS, REGIONS, TABLE_DATABASES, VARIABLES, VERSION,
 };
 
 /// The topology queries. `SHOW CLUSTER` needs a ConfigNode quorum; `SHOW CLUSTERID` and `SHOW VERSION` work without one.

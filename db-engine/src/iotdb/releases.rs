@@ -18,6 +18,8 @@ pub struct IotdbRelease {
     /// Whether all settings are in `iotdb-system.properties`.
     pub has_single_config_file: bool,
     pub migrates_regions: bool,
+    /// Whether a TTL is a rule for a path, which `SHOW ALL TTL` lists by device.
+    pub has_ttl_rules: bool,
     pub has_tables: bool,
     /// Whether table-model regions must be migrated in the table dialect.
     pub migrates_in_table_dialect: bool,
@@ -38,6 +40,7 @@ pub(super) const V1_3_0: IotdbRelease = IotdbRelease {
     has_cluster_id: false,
     has_single_config_file: false,
     migrates_regions: false,
+    has_ttl_rules: false,
     has_tables: false,
     migrates_in_table_dialect: false,
     removes_members: false,
@@ -49,9 +52,15 @@ pub(super) const V1_3_0: IotdbRelease = IotdbRelease {
 /// IoTDB 1.3.1 adds `SHOW CLUSTERID` (pull request 11702).
 const V1_3_1: IotdbRelease = IotdbRelease { since: "1.3.1", has_cluster_id: true, ..V1_3_0 };
 
-/// IoTDB 1.3.3 merges the configuration files (pull request 12570), and is the first to document `MIGRATE REGION`.
-const V1_3_3: IotdbRelease =
-    IotdbRelease { since: "1.3.3", has_single_config_file: true, migrates_regions: true, ..V1_3_1 };
+/// IoTDB 1.3.3 merges the configuration files (pull request 12570), and is the first to document `MIGRATE REGION` and TTL
+/// rules for devices.
+const V1_3_3: IotdbRelease = IotdbRelease {
+    since: "1.3.3",
+    has_single_config_file: true,
+    migrates_regions: true,
+    has_ttl_rules: true,
+    ..V1_3_1
+};
 
 /// IoTDB 1.3.5 to 1.3.7 bind the client port to `dn_rpc_address` (pull request 16730, a backport of 16717).
 const V1_3_5: IotdbRelease = IotdbRelease { since: "1.3.5", binds_rpc_address: true, ..V1_3_3 };

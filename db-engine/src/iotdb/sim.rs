@@ -4,6 +4,7 @@
 //! recorded from 2.0.1-beta, and member removal from 2.0.7. The caller's version string is reported, and selects a few
 //! release differences. The cluster has no regions until it is loaded. `rows` tracks the rows that a replica lacks.
 
+mod databases;
 mod joining;
 mod member;
 mod nodes;
@@ -61,6 +62,9 @@ pub struct IotdbSim {
     #[serde(rename = "newcomers")]
     pending_joins: Vec<StartParameters>,
     databases: Vec<String>,
+    /// The TTL of each database that has one, in milliseconds.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    ttls: BTreeMap<String, u64>,
     #[serde(default)]
     regions: Regions,
     #[serde(default)]
@@ -94,6 +98,7 @@ impl IotdbSim {
             nodes: nodes::IotdbNodes::default(),
             pending_joins: Vec::new(),
             databases: Vec::new(),
+            ttls: BTreeMap::new(),
             regions: Regions::default(),
             rows: rows::ReplicationState::default(),
             group_counts: BTreeMap::new(),
@@ -108,6 +113,7 @@ impl IotdbSim {
     /// Copies the cluster ID and member IDs of an observed cluster into the simulation. Running removals start over at `now_ms`.
     pub fn adopt_topology(&mut self, observed: &Topology, now_ms: u64) {
         self.bootstrap.cluster_id.clone_from(&observed.cluster_id);
+        self.adopt_databases(observed);
         let highest = observed.members.values().map(|member| member.id).max().unwrap_or(-1);
         self.next_id = self.next_id.max(highest + 1);
         for (_, mut node) in BTreeMap::from(std::mem::take(&mut self.nodes)) {
@@ -240,7 +246,7 @@ impl IotdbSim {
         let upper = words.join(" ").to_uppercase();
         let dialect = statement.dialect;
         let is_query = tables::is_query(dialect, &upper);
-        let is_mutation = is_change(&upper);
+        let is_mutation = is_change(&upper) || databases::is_change(&upper);
         Some(match statement.mode {
             Mode::Read if is_mutation => wrong_endpoint(),
             Mode::Change | Mode::LongRunning if is_query => wrong_endpoint(),
@@ -260,6 +266,9 @@ impl IotdbSim {
                 Some(table) => Answer::ResultTable(table),
                 None => syntax_error(text, &words),
             },
+            _ if databases::is_change(&upper) => {
+                self.define_database(dialect, &words).unwrap_or_else(|| syntax_error(text, &words))
+            }
             _ if is_mutation && upper.starts_with("MIGRATE") => self.migrate(&words, now_ms),
             _ if is_mutation && upper.starts_with("ALTER") => self.alter(&words),
             _ if is_mutation && upper.starts_with("SET SYSTEM") => {
@@ -271,7 +280,7 @@ impl IotdbSim {
         })
     }
 
-    /// Runs `FLUSH`, `CREATE DATABASE root.x` or `DELETE DATABASE root.x`. Table-dialect names have no `root` prefix.
+    /// Runs `FLUSH` or `DELETE DATABASE root.x`. Table-dialect names have no `root` prefix.
     fn change(&mut self, dialect: SqlDialect, words: &[&str]) -> Answer {
         let Some(&path) = words.get(2) else {
             return Answer::Accepted;
@@ -280,17 +289,8 @@ impl IotdbSim {
             return refused(700, format!("line 1:16 mismatched input '{path}' expecting ROOT"));
         }
         let at = self.databases.iter().position(|database| database == path);
-        let creates = words.first().is_some_and(|word| word.eq_ignore_ascii_case("CREATE"));
-        match (creates, at) {
-            (true, None) => self.databases.push(path.to_owned()),
-            (true, Some(_)) => {
-                return refused(501, format!("{path} has already been created as database"));
-            }
-            (false, None) => return refused(508, format!("Path [{path}] does not exist")),
-            (false, Some(at)) => {
-                self.databases.remove(at);
-            }
-        }
+        let Some(at) = at else { return refused(508, format!("Path [{path}] does not exist")) };
+        self.databases.remove(at);
         Answer::Accepted
     }
 
@@ -388,7 +388,7 @@ fn is_change(upper: &str) -> bool {
     matches!(
         first_four,
         [Some("FLUSH"), None, ..]
-            | [Some("CREATE" | "DELETE"), Some("DATABASE"), Some(_), None]
+            | [Some("DELETE"), Some("DATABASE"), Some(_), None]
             | [Some("REMOVE"), Some("DATANODE" | "CONFIGNODE"), ..]
             | [Some("MIGRATE"), Some("REGION"), ..]
             | [Some("ALTER"), Some("DATABASE"), Some(_), Some("WITH")]

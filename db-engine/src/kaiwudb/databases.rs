@@ -24,16 +24,20 @@ pub(super) const BUILT_IN: [&str; 3] = ["defaultdb", "postgres", "system"];
 pub(super) const MINUTES_PER_DAY: u32 = 24 * 60;
 
 pub(super) const KEYS: DatabaseKeys = DatabaseKeys {
-    replicas: REPLICAS,
+    replicas: Some(REPLICAS),
     inherits_replicas: true,
     groups: None,
-    retention_key: "retentions",
+    retention_key: Some("retentions"),
     // 1,000 years.
     retention_days: (1, 365_000),
     retention_is_retroactive: false,
     relational: Some("relational"),
     max_name_length: 63,
     reserved_names: &BUILT_IN,
+    check_path: None,
+    options: &[],
+    unsupported_options: &[],
+    check: |_| Ok(()),
 };
 
 /// Parses the user databases. `zones` has the replica count of each database with its own zone; the others use `default`.

@@ -47,7 +47,7 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         monitoring: &monitoring::MONITORING,
         memory_use: "increase `resources.memory`: a node reserves 25% for its cache and another 25% for queries",
         engine_counts: &COUNTS,
-        database_keys: Ok(&databases::KEYS),
+        database_keys: &databases::KEYS,
         has_durability: false,
         dialects: &KaiwudbVariant::ALL,
         insecure_key: Some("insecure"),

@@ -11,7 +11,7 @@ use crate::engine::{
 };
 use crate::placement::separation::Separation;
 use crate::statement::Statement;
-use crate::tdengine::{lifecycle, queries, releases, settings, shows, workload};
+use crate::tdengine::{lifecycle, options, queries, releases, settings, shows, workload};
 
 /// The number of mnodes that tolerates one failure. It is also TDengine's maximum.
 const MNODES: u32 = 3;
@@ -32,7 +32,7 @@ const COUNTS: [EngineCount; 1] = [EngineCount {
 }];
 
 const DATABASE: DatabaseKeys = DatabaseKeys {
-    replicas: CountKey {
+    replicas: Some(CountKey {
         name: "replica",
         min: 1,
         max: Some(3),
@@ -41,7 +41,7 @@ const DATABASE: DatabaseKeys = DatabaseKeys {
             "1 or 3",
             "use 1 or 3. Two replicas require the enterprise edition and an arbitrator",
         )),
-    },
+    }),
     inherits_replicas: false,
     groups: Some(CountKey {
         name: "vgroups",
@@ -51,13 +51,16 @@ const DATABASE: DatabaseKeys = DatabaseKeys {
         range: "set the number of vgroups (shards) in the database",
         odd: None,
     }),
-    retention_key: "keep",
-    // Each data file covers 10 days (`DURATION`), and TDengine retains at least three.
-    retention_days: (30, 365_000),
+    retention_key: Some("keep"),
+    retention_days: (1, 365_000),
     retention_is_retroactive: true,
     relational: None,
     max_name_length: 64,
     reserved_names: &["information_schema", "performance_schema", "log", "audit"],
+    check_path: None,
+    options: &options::OPTIONS,
+    unsupported_options: &options::UNSUPPORTED,
+    check: options::check,
 };
 
 /// Every role runs a dnode. Roles differ in `supportVnodes`, which decides if a dnode stores data; mnodes are created by SQL.
@@ -87,7 +90,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     monitoring: &monitoring::MONITORING,
     memory_use: "increase `resources.memory`: it must cover taosd, taosAdapter and every vnode",
     engine_counts: &COUNTS,
-    database_keys: Ok(&DATABASE),
+    database_keys: &DATABASE,
     has_durability: true,
     dialects: &[],
     insecure_key: None,

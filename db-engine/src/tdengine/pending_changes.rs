@@ -9,7 +9,7 @@ use crate::database_change::{DatabaseChange, DatabaseCondition};
 use crate::engine::{ObservedDatabase, Topology, TopologyMember, Unsupported, host};
 use crate::statement::Statement;
 use crate::tdengine::moves::check_scale_out;
-use crate::tdengine::{durability, globals};
+use crate::tdengine::{durability, globals, options};
 
 /// The maximum number of mnodes. Creating another fails with code 937.
 const MNODES_MAX: usize = 3;
@@ -39,11 +39,19 @@ pub fn pending_changes(
     let mut capacity = free_capacity(topology);
     for (name, wanted) in &cluster.databases {
         match topology.databases.get(name) {
-            None => match reserve_database(name, wanted, &mut capacity) {
-                Ok(()) => changes.push(create_database(name, wanted, cluster.durability)),
+            None => match reserve_database(name, wanted, &mut capacity)
+                .and_then(|()| create_database(name, wanted, cluster.durability))
+            {
+                Ok(change) => changes.push(change),
                 Err(unsupported) => errors.push(unsupported),
             },
             Some(observed) => {
+                for option in options::pending_changes(name, wanted, topology) {
+                    match option {
+                        Ok(change) => changes.push(change),
+                        Err(unsupported) => errors.push(unsupported),
+                    }
+                }
                 match alter_database(name, wanted, observed, can_split).and_then(|changes| {
                     reserve_replicas(name, wanted, observed, &mut capacity).map(|()| changes)
                 }) {
@@ -213,20 +221,28 @@ fn reserve_replicas(
     })
 }
 
-fn create_database(name: &str, wanted: &DatabaseSpec, mode: Option<Durability>) -> DatabaseChange {
+fn create_database(
+    name: &str,
+    wanted: &DatabaseSpec,
+    mode: Option<Durability>,
+) -> Result<DatabaseChange, Unsupported> {
     let groups = wanted.groups.map(|groups| format!(" VGROUPS {groups}")).unwrap_or_default();
     let keep = wanted.retention_days.map(|days| format!(" KEEP {days}d")).unwrap_or_default();
     let wal = durability::options(mode.unwrap_or(Durability::Sync));
-    let text = format!("CREATE DATABASE `{name}`{groups} REPLICA {}{keep} {wal}", wanted.replicas);
+    let options = options::create_clauses(name, wanted)?;
+    let text = format!(
+        "CREATE DATABASE `{name}`{groups} REPLICA {}{keep}{options} {wal}",
+        wanted.replicas
+    );
     let title = format!("create database `{name}`");
     let reason = "the stack declares it and it does not exist";
-    DatabaseChange::for_database(
+    Ok(DatabaseChange::for_database(
         name,
         ("create", title),
         reason,
         Statement::long_running(text),
         (wanted.replicas, wanted.retention_days),
-    )
+    ))
 }
 
 /// Returns one `ALTER DATABASE` change for each option that differs from the stack.

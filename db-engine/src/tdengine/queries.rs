@@ -17,7 +17,7 @@ use crate::statement::{Answer, QuerySpec, Statement};
 use crate::tdengine::shows::{
     CLUSTER, DATABASES, DNODES, MNODES, QNODES, TRANSACTIONS, VERSION, VGROUPS, VNODES,
 };
-use crate::tdengine::{durability, vgroups};
+use crate::tdengine::{durability, options, vgroups};
 use crate::topology::strip_port;
 
 const TOPOLOGY_QUERIES: [QuerySpec; 9] =
@@ -76,6 +76,7 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
         compute_members: queriers,
         databases,
         database_durability: durability::read(&rows(4)?)?,
+        database_options: options::read(&rows(4)?)?,
         groups,
         busy,
         out_of_sync,

@@ -115,8 +115,13 @@ fn every_branch_bootstraps_and_removes_a_node() {
 fn every_branch_applies_databases_and_settings() {
     for branch in KaiwudbVariant::ALL {
         let mut fixture = TestCluster::bootstrapped(branch, 5);
-        let database =
-            DatabaseSpec { replicas: 5, groups: None, retention_days: None, is_relational: true };
+        let database = DatabaseSpec {
+            replicas: 5,
+            groups: None,
+            retention_days: None,
+            is_relational: true,
+            options: [].into(),
+        };
         let settings = [
             ("server.time_until_store_dead", "1h"),
             ("server.clock.forward_jump_check_enabled", "true"),
@@ -158,8 +163,13 @@ fn every_branch_reports_stored_bytes_and_range_size() {
 fn only_kwdb_has_time_series_databases() {
     for branch in KaiwudbVariant::ALL {
         let mut fixture = TestCluster::bootstrapped(branch, 3);
-        let database =
-            DatabaseSpec { replicas: 3, groups: None, retention_days: None, is_relational: false };
+        let database = DatabaseSpec {
+            replicas: 3,
+            groups: None,
+            retention_days: None,
+            is_relational: false,
+            options: [].into(),
+        };
         let cluster = ClusterSpec { databases: [("meters".to_owned(), database)].into(), ..spec() };
         let observed = fixture.observe();
         match fixture.engine().pending_changes(&cluster, &[], &observed) {

@@ -12,7 +12,8 @@ use crate::sim::{observe_topology, running_sim, start_member};
 
 /// The recorded response to a statement at `moment`. Falls back to another moment if the statement was not sent then.
 fn answer(moment: &str, statement: &Statement) -> Answer {
-    let lines = recorded::settled();
+    let mut lines = recorded::settled();
+    lines.extend(recorded::databases());
     let mut matching = lines.iter().filter(|line| line.statement() == *statement);
     let then = matching.clone().find(|line| line.text("moment") == moment);
     then.or_else(|| matching.next()).unwrap().answer()

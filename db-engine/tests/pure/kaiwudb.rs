@@ -218,7 +218,13 @@ fn workloads_match_golden_files() {
 }
 
 fn database(replicas: u32, keep_days: Option<u32>) -> DatabaseSpec {
-    DatabaseSpec { replicas, groups: None, retention_days: keep_days, is_relational: false }
+    DatabaseSpec {
+        replicas,
+        groups: None,
+        retention_days: keep_days,
+        is_relational: false,
+        options: [].into(),
+    }
 }
 
 /// Sends each pending change and checks that it takes effect within an hour.

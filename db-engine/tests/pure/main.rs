@@ -4,6 +4,7 @@
 
 mod closer;
 mod config;
+mod databases;
 mod estimate;
 mod evacuate;
 mod extremes;

@@ -75,6 +75,11 @@ pub(crate) fn removals() -> Vec<RecordedLine> {
     lines(include_str!("recorded/removals.jsonl"))
 }
 
+/// Statements that create databases and set their TTL, between the responses that list the databases.
+pub(crate) fn databases() -> Vec<RecordedLine> {
+    lines(include_str!("recorded/databases.jsonl"))
+}
+
 fn lines(file: &str) -> Vec<RecordedLine> {
     file.lines().map(|line| RecordedLine { fields: serde_json::from_str(line).unwrap() }).collect()
 }

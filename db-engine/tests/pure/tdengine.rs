@@ -8,6 +8,7 @@ mod lifecycle;
 mod lost;
 mod moments;
 mod moves;
+mod options;
 mod due_changes;
 mod rest;
 mod topology;

@@ -249,8 +249,9 @@ fn check_replication(cluster: &Cluster, findings: &mut ErrorLog) {
         return;
     }
     for (name, database) in &cluster.databases {
-        let Ok(keys) = driver(cluster.engine).info().database_keys else { break };
-        let key = keys.replicas.name;
+        let keys = driver(cluster.engine).info().database_keys;
+        let Some(replicas) = &keys.replicas else { break };
+        let key = replicas.name;
         let path = ["cluster", &cluster.name, "database", name, key];
         // An inherited replication factor is reported for the cluster instead.
         let is_own = !keys.inherits_replicas || findings.is_set(&path);
@@ -262,7 +263,7 @@ fn check_replication(cluster: &Cluster, findings: &mut ErrorLog) {
             database.replicas,
             format_members_store(data_members)
         );
-        let fewer = max_replicas(&keys.replicas, data_members);
+        let fewer = max_replicas(replicas, data_members);
         let fewer = fewer.map_or_else(String::new, |max| format!(", or set `{key} = {max}`"));
         let member = member_term(cluster);
         let error = StackError::new(message)

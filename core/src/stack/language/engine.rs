@@ -3,6 +3,7 @@
 
 use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
+use db_engine::engine::database_option::{DatabaseOption, OptionKind};
 use db_engine::engine::{CountKey, CountKind, DatabaseKeys, EngineCount};
 
 use super::{Key, ValueType, pool};
@@ -95,24 +96,25 @@ fn number_key(key: &CountKey, description: &'static str) -> Key {
     Key::new(key.name, shape(key.min.into(), max.into()), description).example("3")
 }
 
-/// The `database` table of a cluster, for engines that support it.
+/// The `database` table of a cluster.
 pub(super) const DATABASES: Key = Key::new(
     "database",
     ValueType::Named("NAME", || {
         EngineKind::ALL.into_iter().flat_map(engine_database_keys).collect()
     }),
-    "Declares a database inside a TDengine or KaiwuDB cluster. tsinfra creates the database and \
-     alters it if possible, but never drops it. Undeclared databases are left unchanged.",
+    "Declares a database inside the cluster. tsinfra creates the database and alters it if possible, but \
+     never drops it. Undeclared databases and omitted options are left unchanged. In IoTDB, a name such as \
+     `\"root.plant\"` uses the tree model, and a name such as `plant` uses the table model.",
 );
 
 /// Returns an engine's database keys, marked as specific to that engine.
 fn engine_database_keys(engine: EngineKind) -> Vec<Key> {
-    let keys = driver(engine).info().database_keys.map(database_keys);
-    keys.into_iter().flatten().map(|key| key.only_for(engine)).collect()
+    let keys = database_keys(driver(engine).info().database_keys);
+    keys.into_iter().map(|key| key.only_for(engine)).collect()
 }
 
-pub(in crate::stack) fn database_keys(keys: &DatabaseKeys) -> Vec<Key> {
-    let description = match (keys.replicas.min, keys.replicas.max, keys.replicas.odd.is_some()) {
+fn replicas_key(key: &CountKey, is_inherited: bool) -> Key {
+    let description = match (key.min, key.max, key.odd.is_some()) {
         (1, Some(3), true) => {
             "The replication factor of the database: the number of members that store a copy of its data. The factor \
              must be 1 or 3."
@@ -126,11 +128,24 @@ pub(in crate::stack) fn database_keys(keys: &DatabaseKeys) -> Vec<Key> {
              its data."
         }
     };
-    let replicas = number_key(&keys.replicas, description);
-    let replicas = match keys.inherits_replicas {
-        true => replicas.default("the cluster's `replicas`"),
-        false => replicas.required(),
+    let replicas = number_key(key, description);
+    if is_inherited { replicas.default("the cluster's `replicas`") } else { replicas.required() }
+}
+
+fn option_key(option: &DatabaseOption) -> Key {
+    let value_type = match option.kind {
+        OptionKind::Integer(min, max) => ValueType::Number(min, max),
+        OptionKind::Bool => ValueType::Bool,
+        OptionKind::Keyword(words) => ValueType::Keyword(words),
+        OptionKind::Period(..) => ValueType::Text,
     };
+    Key::new(option.name, value_type, option.description)
+        .default(option.default)
+        .example(option.example)
+}
+
+pub(in crate::stack) fn database_keys(keys: &DatabaseKeys) -> Vec<Key> {
+    let replicas = keys.replicas.as_ref().map(|key| replicas_key(key, keys.inherits_replicas));
     let description = match keys.retention_is_retroactive {
         true => {
             "The retention period of the database, in days. Shortening the retention period causes data loss, because \
@@ -141,9 +156,11 @@ pub(in crate::stack) fn database_keys(keys: &DatabaseKeys) -> Vec<Key> {
              that are created afterwards."
         }
     };
-    let keep = Key::new(keys.retention_key, ValueType::Days, description)
-        .default("the engine's default")
-        .example("\"3650d\"");
+    let keep = keys.retention_key.map(|name| {
+        Key::new(name, ValueType::Days, description)
+            .default("the engine's default")
+            .example("\"3650d\"")
+    });
     let groups = keys.groups.as_ref().map(|key| {
         number_key(
             key,
@@ -157,5 +174,6 @@ pub(in crate::stack) fn database_keys(keys: &DatabaseKeys) -> Vec<Key> {
             "If `true`, tsinfra creates a relational database instead of a time-series database.";
         Key::new(name, ValueType::Bool, description).default("`false`").example("true")
     });
-    [replicas, keep].into_iter().chain(groups).chain(relational).collect()
+    let own = [replicas, keep, groups, relational].into_iter().flatten();
+    own.chain(keys.options.iter().map(option_key)).collect()
 }

@@ -1,9 +1,11 @@
 //! Parses the engine-specific tables `[cluster.NAME.ENGINE]` and `[cluster.NAME.database.NAME]`, whose keys each engine
 //! defines.
 
+mod options;
+
 use db_engine::cluster::{DatabaseSpec, EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
-use db_engine::engine::{CountKey, CountKind, DatabaseKeys};
+use db_engine::engine::{CountKey, CountKind, DatabaseKeys, Unsupported};
 
 use crate::stack::findings::ErrorLog;
 use crate::stack::language::engine::{self as language, DIALECT};
@@ -36,9 +38,7 @@ pub(super) fn read(table: &TomlTable<'_>, cluster: &mut Cluster, findings: &mut 
     }
     // Database keys depend on the engine. With the wrong engine, valid keys would be reported as errors.
     if let Some(engine) = engine {
-        if let Ok(keys) = driver(engine).info().database_keys {
-            read_databases(table, cluster, (engine, keys), findings);
-        }
+        read_databases(table, cluster, (engine, driver(engine).info().database_keys), findings);
         reject_other_engines(table, engine, findings);
     }
 }
@@ -54,11 +54,6 @@ fn reject_other_engines(table: &TomlTable<'_>, engine: EngineKind, findings: &mu
     for other in EngineKind::ALL.into_iter().filter(|it| it.as_str() != engine.as_str()) {
         let help = format!("put engine-specific keys in the cluster's `{engine}` table");
         reject(other.as_str(), other, help);
-    }
-    let Err(help) = driver(engine).info().database_keys else { return };
-    let has_databases = |it: &EngineKind| driver(*it).info().database_keys.is_ok();
-    if let Some(other) = EngineKind::ALL.into_iter().find(has_databases) {
-        reject("database", other, help.to_owned());
     }
 }
 
@@ -127,12 +122,18 @@ fn read_databases(
 ) {
     let Some(databases) = table.get("database", findings) else { return };
     for (name, value) in databases.named_entries(findings) {
-        if let Err(reason) = validate_database_name(&name, engine, keys) {
-            let message = format!("invalid database name {}: {reason}", value.name());
+        let plain = || {
             let help = match keys.reserved_names.contains(&name.as_str()) {
                 true => "choose a different name",
                 false => "use only `a-z`, `0-9` and `_`, and start with a letter",
             };
+            validate_database_name(&name, engine, keys)
+                .map_err(|reason| Unsupported::new(reason, help))
+        };
+        if let Err(Unsupported { reason, help }) =
+            keys.check_path.and_then(|check| check(&name)).unwrap_or_else(plain)
+        {
+            let message = format!("invalid database name {}: {reason}", value.name());
             value.report_invalid(message, "invalid name", help, findings);
         } else if let Some(database) = read_database(&value, cluster, keys, findings) {
             cluster.databases.insert(name, database);
@@ -146,18 +147,17 @@ fn read_database(
     keys: &DatabaseKeys,
     findings: &mut ErrorLog,
 ) -> Option<DatabaseSpec> {
-    let table = TomlTable::from_value(value, &language::database_keys(keys), findings)?;
+    let known = [language::database_keys(keys), options::reject_unsupported(value, keys, findings)];
+    let table = TomlTable::from_value(value, &known.concat(), findings)?;
     let replicas = if keys.inherits_replicas { cluster.data_replication } else { 1 };
-    let mut database =
-        DatabaseSpec { replicas, groups: None, retention_days: None, is_relational: false };
-    let declared = match keys.inherits_replicas {
-        true => table.get(keys.replicas.name, findings),
-        false => {
-            table.require(keys.replicas.name, &format!("`{} = 3`", keys.replicas.name), findings)
-        }
-    };
-    if let Some(value) = declared {
-        database.replicas = read_count(&value, &keys.replicas, findings).unwrap_or(replicas);
+    let mut database = DatabaseSpec { replicas, ..DatabaseSpec::default() };
+    if let Some(key) = &keys.replicas {
+        let declared = match keys.inherits_replicas {
+            true => table.get(key.name, findings),
+            false => table.require(key.name, &format!("`{} = 3`", key.name), findings),
+        };
+        database.replicas =
+            declared.and_then(|it| read_count(&it, key, findings)).unwrap_or(replicas);
     }
     if let Some(key) = &keys.groups {
         let groups = table.get(key.name, findings);
@@ -165,11 +165,11 @@ fn read_database(
     }
     let relational = keys.relational.and_then(|key| table.get(key, findings));
     database.is_relational = relational.and_then(|value| value.boolean(findings)).unwrap_or(false);
-    let retention = table.get(keys.retention_key, findings);
+    let retention = keys.retention_key.and_then(|key| table.get(key, findings));
     if let Some(value) = retention.as_ref().filter(|_| database.is_relational) {
         let message = format!(
-            "`{}` applies only to time-series databases, but this database is relational",
-            keys.retention_key
+            "{} applies only to time-series databases, but this database is relational",
+            value.name()
         );
         value.report_invalid(message, "not supported", "remove the key", findings);
         return Some(database);
@@ -187,6 +187,7 @@ fn read_database(
         );
         database.retention_days = text.and_then(|text| days(&text).ok());
     }
+    options::read(&table, keys, &mut database, findings);
     Some(database)
 }
 

@@ -87,6 +87,18 @@ pub const DATABASES: QuerySpec = QuerySpec {
     ],
 };
 
+/// [`DATABASES`] in the table dialect. The TTL is a string: milliseconds, or `INF`.
+pub const TABLE_DATABASES: QuerySpec = QuerySpec {
+    text: "SHOW DATABASES",
+    columns: &[
+        "Database",
+        "TTL(ms)",
+        "SchemaReplicationFactor",
+        "DataReplicationFactor",
+        "TimePartitionInterval",
+    ],
+};
+
 /// [`DATABASES`] with the current, minimum and maximum numbers of region groups.
 pub const DATABASES_DETAILS: QuerySpec = QuerySpec {
     text: "SHOW DATABASES DETAILS",

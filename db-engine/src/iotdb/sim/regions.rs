@@ -131,7 +131,9 @@ impl IotdbSim {
                 migration: None,
             }));
         }
-        self.databases = (0..load.databases).map(|index| self.database_name(index)).collect();
+        self.list_databases_first(
+            (0..load.databases).map(|index| self.database_name(index)).collect(),
+        );
         self.regions = Regions(Arc::new(regions));
         Ok(())
     }
@@ -163,7 +165,7 @@ impl IotdbSim {
         };
         let regions = layout.groups().zip(&observed.groups).map(region);
         self.regions = Regions(Arc::new(regions.filter(|it| !it.nodes.is_empty()).collect()));
-        self.databases.clone_from(&observed.databases);
+        self.list_databases_first(observed.databases.clone());
     }
 
     /// Completes a drain: each replica on a `departing` node is replaced by its copy on another node. A replica that no node can

@@ -11,7 +11,8 @@ use crate::statement::{QuerySpec, ResultTable, SqlDialect};
 pub(super) fn is_query(dialect: SqlDialect, upper: &str) -> bool {
     match dialect {
         SqlDialect::Standard => find(upper).is_some() || parse_node_filter(upper).is_some(),
-        // The database queries have different columns in this dialect, and tsinfra does not use them.
+        SqlDialect::ResultTable if upper == queries::TABLE_DATABASES.text => true,
+        // The other database queries have different columns in this dialect, and tsinfra does not use them.
         SqlDialect::ResultTable => find(upper).is_some_and(|(show, _)| !lists_databases(&show)),
     }
 }
@@ -35,6 +36,10 @@ pub(super) fn table(
 ) -> Option<ResultTable> {
     if !is_query(dialect, upper) {
         return None;
+    }
+    if !dialect.is_default() && upper == queries::TABLE_DATABASES.text {
+        let columns = queries::TABLE_DATABASES.columns.iter().map(|&it| it.to_owned()).collect();
+        return Some(ResultTable { columns, rows: super::databases::table_databases(sim) });
     }
     let (show, mut rows) = match parse_node_filter(upper) {
         Some(nodes) => (queries::REGIONS, regions::rows(sim, now_ms, &[true, false], Some(&nodes))),
@@ -67,7 +72,7 @@ fn find(upper: &str) -> Option<(QuerySpec, IotdbRowsFn)> {
         (queries::DATABASES, databases),
         (queries::DATABASES_DETAILS, databases_details),
         (queries::VARIABLES, variables),
-        (queries::ALL_TTL, all_ttl),
+        (queries::ALL_TTL, super::databases::rules),
     ];
     match upper {
         "SHOW DATA REGIONS" => Some((queries::REGIONS, data_regions)),
@@ -221,8 +226,4 @@ fn variables(sim: &IotdbSim, _: u64) -> Vec<IotdbRow> {
     ]
     .map(row)
     .into()
-}
-
-fn all_ttl(_: &IotdbSim, _: u64) -> Vec<IotdbRow> {
-    vec![vec![json!("root.**"), json!("INF")]]
 }

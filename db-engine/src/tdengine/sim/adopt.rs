@@ -129,6 +129,9 @@ fn place_vgroups(cluster: &mut TdengineCluster, observed: &Topology) {
         };
         let row = TdengineDatabase { created_ms: 0, replicas, keep_days, wal };
         cluster.databases.insert(name.clone(), row);
+        cluster
+            .options
+            .extend(observed.database_options.get(name).map(|it| (name.clone(), it.clone())));
         for _ in 0..database.groups {
             let fits =
                 |(_, dnodes): &(&i64, &Vec<i64>)| u32::try_from(dnodes.len()) == Ok(replicas);

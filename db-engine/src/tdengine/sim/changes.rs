@@ -43,6 +43,7 @@ impl TdengineCluster {
                 replicas,
                 keep_days,
                 wal,
+                options,
             } => {
                 if self.databases.contains_key(&name) {
                     return if is_conditional {
@@ -52,7 +53,10 @@ impl TdengineCluster {
                     };
                 }
                 let database = TdengineDatabase { created_ms: now_ms, replicas, keep_days, wal };
-                self.create_database(&name, vgroups, database)
+                self.create_database(&name, vgroups, database)?;
+                self.options.remove(&name);
+                self.options.extend((!options.is_empty()).then_some((name, options)));
+                Ok(())
             }
             TdengineChange::DropDatabase { name, is_conditional } => {
                 if !self.databases.contains_key(&name) {
@@ -70,6 +74,11 @@ impl TdengineCluster {
             }
             TdengineChange::Wal(name, wal) => {
                 self.databases.get_mut(&name).ok_or(TdengineError::NoDatabase)?.wal = wal;
+                Ok(())
+            }
+            TdengineChange::Option(name, (option, value)) => {
+                self.databases.get(&name).ok_or(TdengineError::NoDatabase)?;
+                self.options.entry(name).or_default().insert(option, value);
                 Ok(())
             }
             TdengineChange::Setting(name, value) => {

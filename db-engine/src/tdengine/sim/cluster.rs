@@ -9,6 +9,7 @@ use super::dnodes::Dnode;
 use super::mnodes::{ELECT_MS, JOIN_MS, Mnode, MnodeStage};
 use super::transactions::Transaction;
 use super::vgroups::Vgroup;
+pub(super) use crate::tdengine::options::KEEP_DAYS;
 
 /// The time for which a vgroup has no leader after its leader's process exits. Recorded: 5.8 s.
 const LEADERLESS_MS: u64 = 5_800;
@@ -36,6 +37,9 @@ pub(super) struct TdengineCluster {
     /// The creation time of each qnode, keyed by dnode ID.
     pub(super) qnodes: BTreeMap<i64, u64>,
     pub(super) databases: BTreeMap<String, TdengineDatabase>,
+    /// The options that differ from the defaults or were set explicitly, by database.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) options: BTreeMap<String, BTreeMap<String, String>>,
     /// The vgroups, keyed by ID. The `Arc` avoids copying them each time that a query clones the cluster.
     pub(super) vgroups: Arc<BTreeMap<i64, Vgroup>>,
     pub(super) last_vgroup: i64,
@@ -82,9 +86,6 @@ impl Default for WalOptions {
     }
 }
 
-/// The default retention, in days (recorded).
-pub(super) const KEEP_DAYS: u32 = 3650;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum ClusterEvent {
     /// The mnodes elect a leader if they have none, and resume stalled transactions.
@@ -111,6 +112,7 @@ impl TdengineCluster {
             previous_leader: None,
             qnodes: BTreeMap::new(),
             databases: BTreeMap::new(),
+            options: BTreeMap::new(),
             vgroups: Arc::default(),
             // A real cluster's first vgroup has ID 2.
             last_vgroup: 1,

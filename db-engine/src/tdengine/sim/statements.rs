@@ -3,7 +3,9 @@
 use super::cluster::{KEEP_DAYS, WalOptions};
 use super::dnodes::PORT;
 use super::errors::{TdengineError, out_of_range, syntax_error};
+use crate::engine::database_option::OptionValues;
 use crate::statement::Answer;
+use crate::tdengine::options::OPTIONS;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum TdengineChange {
@@ -26,6 +28,7 @@ pub(super) enum TdengineChange {
         replicas: u32,
         keep_days: u32,
         wal: WalOptions,
+        options: OptionValues,
     },
     DropDatabase {
         name: String,
@@ -38,6 +41,8 @@ pub(super) enum TdengineChange {
     Retention(String, u32),
     /// Sets the write-ahead log options of a database.
     Wal(String, WalOptions),
+    /// Sets an option of a database to a value.
+    Option(String, (String, String)),
     Setting(String, String),
     KillTransaction(i64),
     /// Sets a user's password.
@@ -101,6 +106,9 @@ fn change(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
         "ALTER" => {
             tokens.expect(&["DATABASE"])?;
             let name = tokens.name()?;
+            if let Some(option) = tokens.option(true)? {
+                return Ok(TdengineChange::Option(name, option));
+            }
             match tokens.one_of(&["REPLICA", "KEEP", "WAL_LEVEL"])? {
                 "WAL_LEVEL" => Ok(TdengineChange::Wal(name, tokens.wal()?)),
                 "KEEP" => Ok(TdengineChange::Retention(name, tokens.days()?)),
@@ -162,7 +170,7 @@ fn create(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
             }
             let name = tokens.name()?;
             let (mut vgroups, mut replicas, mut keep_days) = (2, 1, KEEP_DAYS);
-            let mut wal = WalOptions::default();
+            let (mut wal, mut options) = (WalOptions::default(), OptionValues::new());
             loop {
                 if tokens.accept("VGROUPS") {
                     vgroups = tokens.number()?.try_into().unwrap_or(0);
@@ -172,6 +180,8 @@ fn create(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
                     keep_days = tokens.days()?;
                 } else if tokens.accept("WAL_LEVEL") {
                     wal = tokens.wal()?;
+                } else if let Some((option, value)) = tokens.option(false)? {
+                    options.insert(option, value);
                 } else if tokens.accept("DNODES") {
                     tokens.take()?;
                     return Ok(TdengineChange::Unsupported);
@@ -183,6 +193,7 @@ fn create(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
                         replicas,
                         keep_days,
                         wal,
+                        options,
                     });
                 }
             }
@@ -293,6 +304,14 @@ impl<'a> Tokens<'a> {
         let here = self.rest;
         let days = self.take()?.strip_suffix(['d', 'D']).and_then(|days| days.parse().ok());
         days.ok_or_else(|| syntax_error(here))
+    }
+
+    /// Parses a database option and its value, if one is next. The grammar of `ALTER DATABASE` has only the alterable options.
+    fn option(&mut self, is_alter: bool) -> Result<Option<(String, String)>, Answer> {
+        let mut allowed = OPTIONS.iter().filter(|option| option.is_alterable || !is_alter);
+        let Some(option) = allowed.find(|option| self.accept(option.name)) else { return Ok(None) };
+        let value = option.kind.parse(self.take()?.trim_matches('\''));
+        Ok(Some((option.name.to_owned(), value.map_err(|_| TdengineError::InvalidOptions)?)))
     }
 
     /// Parses the options after `WAL_LEVEL`.

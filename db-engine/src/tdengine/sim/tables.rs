@@ -191,7 +191,15 @@ fn database(cluster: &TdengineCluster, name: &str, it: TdengineDatabase) -> Tden
         "0d,0d",
         "0h"
     ]);
-    [head, rest].iter().filter_map(Value::as_array).flatten().cloned().collect()
+    let mut row: TdengineRow =
+        [head, rest].iter().filter_map(Value::as_array).flatten().cloned().collect();
+    for (option, value) in cluster.options.get(name).into_iter().flatten() {
+        let at = shows::DATABASES.columns.iter().position(|column| column == option);
+        if let Some(cell) = at.and_then(|at| row.get_mut(at)) {
+            *cell = value.parse().unwrap_or_else(|_| json!(value));
+        }
+    }
+    row
 }
 
 fn transactions(_: &TdengineBootstrap, cluster: &TdengineCluster, now_ms: u64) -> Vec<TdengineRow> {

@@ -26,7 +26,13 @@ fn voters(voters: u32) -> ClusterSpec {
 }
 
 fn database(replicas: u32, groups: Option<u32>, keep_days: Option<u32>) -> DatabaseSpec {
-    DatabaseSpec { replicas, groups, retention_days: keep_days, is_relational: false }
+    DatabaseSpec {
+        replicas,
+        groups,
+        retention_days: keep_days,
+        is_relational: false,
+        options: [].into(),
+    }
 }
 
 /// A spec with two mnodes, matching [`four_dnodes`], and one database.

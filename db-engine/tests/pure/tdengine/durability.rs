@@ -8,7 +8,13 @@ use super::moments::{STEADY, spec, td, topology_at};
 
 /// The database statements and warnings for a stack that declares `r3`. `seen` is the mode of `r3`, if that database exists.
 fn planned(wanted: Option<Durability>, seen: Option<Durability>) -> (Vec<String>, String) {
-    let r3 = DatabaseSpec { replicas: 3, groups: None, retention_days: None, is_relational: false };
+    let r3 = DatabaseSpec {
+        replicas: 3,
+        groups: None,
+        retention_days: None,
+        is_relational: false,
+        options: [].into(),
+    };
     let databases = [("r3".to_owned(), r3)].into();
     let cluster = ClusterSpec { durability: wanted, databases, ..spec() };
     let mut topology = topology_at(STEADY);

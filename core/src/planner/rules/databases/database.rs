@@ -1,5 +1,7 @@
 //! Defers database changes that cannot be made now, and warns about a database's configuration.
 
+use std::collections::BTreeSet;
+
 use db_engine::cluster::ClusterSpec;
 use db_engine::database_change::{DatabaseChange, DatabaseCondition};
 use db_engine::drivers::driver;
@@ -179,11 +181,13 @@ pub fn report_undeclared(
 ) -> Findings {
     let mut found = Findings::default();
     let mut wanted = declared.databases.keys();
-    let new = wanted.find(|name| !topology.databases.contains_key(*name));
+    let existing: BTreeSet<&String> =
+        topology.databases.keys().chain(topology.database_options.keys()).collect();
+    let new = wanted.find(|name| !existing.contains(name));
     let is_undeclared =
         |name: &&str| !declared.databases.contains_key(*name) && !TOOL_DATABASES.contains(name);
     let mut undeclared: Vec<&str> =
-        topology.databases.keys().map(String::as_str).filter(is_undeclared).collect();
+        existing.into_iter().map(String::as_str).filter(is_undeclared).collect();
     // Always show the most likely rename first.
     let closest = new.and_then(|new| nearest(new, undeclared.iter().copied()));
     undeclared.sort_by_key(|name| Some(*name) != closest);

@@ -4,6 +4,7 @@ use db_engine::cluster::EngineKind;
 use db_engine::database_change::{DatabaseChange, DatabaseCondition};
 use db_engine::drivers::driver;
 use db_engine::engine::Topology;
+use db_engine::engine::database_option::{TTL, format_period, ttl_ms};
 
 use crate::plan::rule::Rule;
 use crate::planner::facts::membership::forced_removal;
@@ -23,6 +24,14 @@ pub fn check(
 ) -> Findings {
     let mut found = Findings::default();
     for change in changes {
+        if let Some((database, current, ttl)) = shorter_ttl(topology, &change.condition) {
+            let address = forced_removal::database_consent(input.stack, &cluster.name, database);
+            let (current, ttl) = (format_period(current), format_period(ttl));
+            let loss = format!(
+                "this plan shortens the TTL from {current} to {ttl}, so older data that the TTL covers is permanently deleted"
+            );
+            require_consent(input, &mut found, (cluster, &address), (TTL, &loss));
+        }
         let DatabaseCondition::DatabaseReady { database, replicas, retention_days: keep_days } =
             &change.condition
         else {
@@ -41,12 +50,13 @@ pub fn check(
         if let Some(days) =
             keep_days.filter(|_| deletes_rows(cluster.engine, topology, &change.condition))
         {
-            check_shorter_retention(
-                input,
-                &mut found,
-                (cluster, &address),
-                (current.keep_days, days),
+            let was =
+                current.keep_days.map(|days| format!(". The current retention is {days} days"));
+            let loss = format!(
+                "this plan permanently deletes data older than {days} days{}",
+                was.unwrap_or_default()
             );
+            require_consent(input, &mut found, (cluster, &address), ("keep", &loss));
         }
     }
     found
@@ -58,7 +68,10 @@ pub fn deletes_rows(
     topology: &Topology,
     condition: &DatabaseCondition,
 ) -> bool {
-    if !driver(engine).info().database_keys.is_ok_and(|keys| keys.retention_is_retroactive) {
+    if shorter_ttl(topology, condition).is_some() {
+        return true;
+    }
+    if !driver(engine).info().database_keys.retention_is_retroactive {
         return false;
     }
     let DatabaseCondition::DatabaseReady { database, retention_days: Some(days), .. } = condition
@@ -69,14 +82,25 @@ pub fn deletes_rows(
     current.is_some_and(|current| current.keep_days.is_none_or(|was| was > *days))
 }
 
-fn check_shorter_retention(
+/// Returns the database and its current and new TTL in milliseconds, if a change shortens the TTL of an existing database.
+fn shorter_ttl<'a>(
+    topology: &Topology,
+    condition: &'a DatabaseCondition,
+) -> Option<(&'a str, u64, u64)> {
+    let DatabaseCondition::OptionsSet { database, options } = condition else { return None };
+    let (current, ttl) = (ttl_ms(topology.database_options.get(database)?)?, ttl_ms(options)?);
+    (ttl < current).then_some((database.as_str(), current, ttl))
+}
+
+/// Refuses the data loss that a change of `key` causes, unless the user has confirmed it.
+fn require_consent(
     input: &PlanInput<'_>,
     found: &mut Findings,
     (cluster, address): (&Cluster, &str),
-    (current_days, days): (Option<u32>, u32),
+    (key, loss): (&str, &str),
 ) {
     // While a failed member has the only replica of a vgroup, the database's address confirms that loss and nothing else.
-    let specific = format!("{address}.keep");
+    let specific = format!("{address}.{key}");
     let is_taken = forced_removal::is_data_loss_consent(input, address);
     let consent = if is_taken || input.consents.contains(&specific) { &specific } else { address };
     if input.consents.contains(consent) {
@@ -85,14 +109,9 @@ fn check_shorter_retention(
     }
     let is_protected = ownership::is_protected(input, &cluster.name);
     let rule = if is_protected { Rule::Protected } else { Rule::Consent };
-    let current_retention = current_days.map_or_else(String::new, |current_days| {
-        format!(". The current retention is {current_days} days")
-    });
     let refusal = RefusalDraft::new(
-        format!(
-            "data loss: this plan permanently deletes data older than {days} days{current_retention}"
-        ),
-        format!("revert `keep`, or confirm with --consent {consent}"),
+        format!("data loss: {loss}"),
+        format!("revert `{key}`, or confirm with --consent {consent}"),
     );
     found.refuse(address, rule, refusal.with_consents([consent]));
 }

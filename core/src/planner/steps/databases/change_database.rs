@@ -120,6 +120,7 @@ pub fn step(
         DatabaseCondition::Idle
             | DatabaseCondition::PasswordSet
             | DatabaseCondition::SettingApplied { .. }
+            | DatabaseCondition::OptionsSet { .. }
             | DatabaseCondition::DurabilitySet { .. }
             | DatabaseCondition::SplitSize { .. }
             | DatabaseCondition::GroupCount { .. }
