@@ -8,6 +8,7 @@ mod select_cluster;
 mod offline;
 mod input;
 mod exit;
+mod help_groups;
 mod holder;
 mod options;
 mod planning;
@@ -41,6 +42,14 @@ pub fn main() -> ExitCode {
             return failure.exit_code().into();
         }
         Err(mut error) => {
+            // Grouping takes time, so the command line is parsed again only to print help.
+            if matches!(
+                error.kind(),
+                ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
+            ) {
+                let grouped = help_groups::with_groups(Arguments::command());
+                error = grouped.try_get_matches_from(&argv).err().unwrap_or(error);
+            }
             if let Some(tip) = input::compat_args::suggest_equivalent(&argv)
                 .filter(|_| error.kind() == ErrorKind::UnknownArgument)
             {
@@ -81,6 +90,8 @@ fn run(arguments: &Arguments, screen: &Screen) -> Result<Exit, CommandError> {
         CliCommand::Forget(options) => commands::ownership::forget(options, target, screen),
         CliCommand::Show(options) => offline::show::run(options, target, screen),
         CliCommand::Restart(options) => commands::restart::run(options, target, screen),
+        CliCommand::Stop(options) => commands::maintenance::stop(options, target, screen),
+        CliCommand::Start(options) => commands::maintenance::start(options, target, screen),
         CliCommand::Repair(options) => commands::repair::run(options, target, screen),
         CliCommand::Replace(options) => commands::replace::run(options, target, screen),
         CliCommand::Rehearse(options) => commands::rehearse::run(options, target, screen),

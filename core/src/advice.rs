@@ -75,6 +75,12 @@ pub fn next(
     }
     let advice =
         |why: String, template: &str| Some(Advice { why, command: invocation.command(template) });
+    if let Some(address) = health::partly_stopped(survey) {
+        let why = invocation.expand_commands(&format!(
+            "{address} is partly stopped. To finish the stop, run `tsinfra stop STACK {address}`. To start the cluster, run:"
+        ));
+        return advice(why, &format!("start STACK {address}"));
+    }
     let problem = problems::first(survey, now);
     if let Some(plan) = plan.filter(|_| problem.as_ref().is_none_or(|it| it.is_explained_by_plan)) {
         let mut deleted = plan.drift.iter().filter(|drift| drift.kind == DriftKind::Deleted);

@@ -4,6 +4,7 @@ mod member;
 mod memo;
 mod objects;
 pub mod replication;
+pub mod shutdown;
 mod scope;
 mod version;
 

@@ -73,7 +73,7 @@ pub struct Plan {
     /// The pod name of the member that the plan replaces, if any.
     #[serde(default)]
     pub replaces: Option<String>,
-    /// The `restart` or `repair` command that requested the plan, with the placeholder `STACK` for the stack file's path.
+    /// The command, such as `restart`, that requested the plan, with the placeholder `STACK` for the stack file's path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_by: Option<String>,
     /// The `--target` and `--exclude` selection of a partial plan.
@@ -103,6 +103,9 @@ pub struct Plan {
     /// The pod names of members that are down, and that no step restores or waits for.
     #[serde(default)]
     pub missing: Vec<String>,
+    /// The result of `stop`, `start` or `vacate`, in full sentences. Valid only if the plan is empty.
+    #[serde(skip)]
+    pub conclusions: Vec<String>,
     /// The stack's state to save after the last step. Before the first step, the apply also saves the state that it intends.
     pub inventory: Inventory,
     /// Whether the stored state is outdated and must be saved even if there are no steps.
@@ -264,7 +267,7 @@ impl Plan {
     #[must_use]
     pub fn with_invocation(mut self, invocation: Invocation) -> Self {
         let refusals = self.refusals.iter_mut().flat_map(|it| [&mut it.reason, &mut it.help]);
-        for text in self.notes.iter_mut().chain(refusals) {
+        for text in self.notes.iter_mut().chain(refusals).chain(&mut self.conclusions) {
             *text = invocation.expand_commands(text);
         }
         Self { called: invocation, ..self }

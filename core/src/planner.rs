@@ -27,6 +27,7 @@ use crate::planner::facts::objects::{differences, parts};
 use crate::planner::findings::Changes;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{certificates, database_identity, releases, replication};
+use crate::planner::rules::maintenance::stopped_clusters;
 use crate::planner::rules::membership::{capacity, down_members, memory, restarts, shape};
 use crate::planner::rules::objects::{admission, changes, consent, drift, renamed, warnings};
 use crate::planner::rules::storage::interrupted_destroy;
@@ -110,7 +111,7 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
         false => parts::parts(input.stack, input.desired, input.observed),
     };
     let note_objects = std::mem::take(&mut draft.findings.note_objects);
-    let full_plan = draft.finish(input, state::current(input));
+    let full_plan = stopped_clusters::hold_back(input, draft.finish(input, state::current(input)));
     let moves = regions::partial::moves(&full_plan);
     let mut plan = selection.filter_plan(full_plan, &parts);
     if !selection.is_all() {
@@ -132,17 +133,22 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
     plan
 }
 
-/// Plans `tsinfra repair`, or the last steps of a member replacement. The plan ignores changes to the stack, because those may be
-/// refused until the repair or replacement is complete.
+/// Plans `tsinfra repair`, a maintenance task, or the last steps of a member replacement. The plan ignores changes to the stack,
+/// because those may be refused until the operation is complete.
 fn plan_repair(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
     draft.findings.merge(database_identity::check(input));
     match &input.stack.requested {
         RequestedOperation::Repair { members, .. } => {
             repair_replicas::steps(input, &mut draft, members)
         }
+        RequestedOperation::Maintenance { task, .. } => {
+            phases::maintenance::plan(input, &mut draft, task)
+        }
         _ => label_claims::steps(input, &mut draft),
     }
-    phases::clear_stalls(input, &mut draft);
+    if !matches!(input.stack.requested, RequestedOperation::Maintenance { .. }) {
+        phases::clear_stalls(input, &mut draft);
+    }
     let mut inventory = state::current(input);
     state::note_unclean_stops(input, &mut inventory);
     let mut plan = draft.finish(input, inventory);

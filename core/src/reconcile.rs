@@ -23,6 +23,9 @@ use crate::world::World;
 use replan::{REPLANS_MAX, ReplanEvent, ResumableApply};
 use request::ResolvedRequest;
 
+/// The most follow-up plans of a maintenance task. `vacate` needs one for each member on local volumes, and a node runs 110 pods.
+const MAINTENANCE_PLANS_MAX: usize = 110;
+
 /// A progress event of a reconciliation. For each plan, events occur in the order in which the variants are declared.
 #[derive(Clone, Copy, Debug)]
 pub enum ReconcileEvent<'a> {
@@ -87,25 +90,31 @@ impl Reconciler<'_> {
         request: &ReconcileRequest<'_>,
     ) -> Result<(Plan, ReconcileEnd), PlanError> {
         let is_apply = request.planning.purpose == PlanPurpose::Apply;
-        let has_follow_ups =
-            is_apply && matches!(request.operation, ReconcileOperation::Converge(_));
+        let is_maintenance = request.operation.is_maintenance();
+        let has_follow_ups = is_maintenance
+            || is_apply && matches!(request.operation, ReconcileOperation::Converge(_));
         let request = request.resolve(self.world).await?;
         let replan = is_apply.then_some(&request);
         let mut plan = request.plan(self.world).await?;
         let mut end = self.approve_and_execute(&plan, replan).await;
-        for _ in 0..REPLANS_MAX {
+        for round in 1..=if is_maintenance { MAINTENANCE_PLANS_MAX } else { REPLANS_MAX } {
             if !has_follow_ups || end != ReconcileEnd::Complete || plan.steps.is_empty() {
                 break;
             }
-            let Ok(remaining) = request.plan(self.world).await else {
-                (self.on_event)(ReconcileEvent::CheckFailed(&plan));
-                break;
+            let remaining = match request.plan(self.world).await {
+                Ok(remaining) => remaining,
+                // Success would mean that the machines are safe to switch off.
+                Err(error) if is_maintenance => return Err(error),
+                Err(_) => {
+                    (self.on_event)(ReconcileEvent::CheckFailed(&plan));
+                    break;
+                }
             };
             if remaining.is_empty() {
                 (self.on_event)(ReconcileEvent::Converged(&remaining));
                 break;
             }
-            if self.stop.load(Ordering::Relaxed) {
+            if self.stop.load(Ordering::Relaxed) || round == MAINTENANCE_PLANS_MAX {
                 (self.on_event)(ReconcileEvent::FollowUpSkipped(&remaining));
                 return Ok((plan, ReconcileEnd::Interrupted));
             }

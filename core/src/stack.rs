@@ -37,6 +37,7 @@ use modules::ModuleFiles;
 use toml::de::DeTable;
 
 pub use diagnostics::{Label, StackError, StackErrors};
+pub use model::Maintenance;
 pub(crate) use model::POOL_NAME_MAX;
 pub use model::Spread;
 pub use model::network::{AllowedSources, Discovery, Metrics, TrafficSource};

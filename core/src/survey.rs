@@ -2,6 +2,7 @@
 //!
 //! This is not in `cli`, so that tests plan exactly as the commands do.
 
+pub mod maintenance;
 pub mod member_name;
 pub mod metrics;
 pub mod names;

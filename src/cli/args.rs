@@ -2,6 +2,7 @@
 
 use clap::{ArgAction, Parser, Subcommand};
 
+use super::commands::maintenance;
 use super::commands::{
     apply, connect, destroy, graph, load, ownership, plan, rehearse, repair, replace, restart,
     sandbox, status, unlock,
@@ -96,6 +97,12 @@ pub(super) enum CliCommand {
     /// Perform a rolling restart, waiting for replication after each member
     #[command(after_help = restart::EXAMPLES)]
     Restart(restart::RestartOptions),
+    /// Shut clusters down cleanly, keeping their volumes
+    #[command(after_help = maintenance::STOP_EXAMPLES)]
+    Stop(maintenance::StopOptions),
+    /// Start stopped clusters, and wait until they serve
+    #[command(after_help = maintenance::START_EXAMPLES)]
+    Start(maintenance::StartOptions),
     /// Restore rows that an IoTDB replica is missing after an unclean stop
     #[command(after_help = repair::EXAMPLES)]
     Repair(repair::RepairOptions),
@@ -153,6 +160,8 @@ impl CliCommand {
             Self::Adopt(options) => options.run.json,
             Self::Forget(options) => options.run.json,
             Self::Restart(options) => options.run.json,
+            Self::Stop(options) => options.shared.run.json,
+            Self::Start(options) => options.run.json,
             Self::Repair(options) => options.run.json,
             Self::Replace(options) => options.run.json,
             Self::Show(options) => options.json,

@@ -5,6 +5,7 @@ pub(crate) mod connect;
 pub(crate) mod destroy;
 pub(crate) mod graph;
 pub(crate) mod load;
+pub(crate) mod maintenance;
 pub(crate) mod ownership;
 pub(crate) mod plan;
 pub(crate) mod rehearse;

@@ -112,6 +112,9 @@ impl<'a> Terminal<'a> {
         if self.options.json {
             self.screen.json_line(&render::json::version());
             self.screen.json_line(&render::json::planned(plan));
+            if plan.is_empty() && !plan.conclusions.is_empty() {
+                self.screen.json_line(&render::json::conclusions(plan));
+            }
         } else {
             plan_output::print_text(plan, self.full, self.screen);
         }
@@ -168,6 +171,10 @@ impl EventPrinter<'_> {
                 progress.take().into_iter().for_each(ProgressDisplay::finish);
                 self.terminal.print_outcome(plan, outcome, is_complete);
             }
+            ReconcileEvent::Converged(plan) if !plan.conclusions.is_empty() => match json {
+                true => screen.json_line(&render::json::conclusions(plan)),
+                false => screen.print(&render::outcome::conclusions(plan)),
+            },
             ReconcileEvent::Converged(plan) if !json && !plan.missing.is_empty() => {
                 let status = plan.effective_invocation().command("status STACK");
                 let note = render::plan::not_running_note(&plan.missing);

@@ -5,7 +5,7 @@ use std::fs;
 use super::{err, folder, out, run};
 use crate::golden_file;
 
-const COMMANDS: [&str; 25] = [
+const COMMANDS: &[&str] = &[
     "init",
     "fmt",
     "explain",
@@ -18,6 +18,8 @@ const COMMANDS: [&str; 25] = [
     "adopt",
     "forget",
     "restart",
+    "stop",
+    "start",
     "repair",
     "replace",
     "rehearse",
@@ -45,7 +47,7 @@ pub(super) fn check(name: &str, text: &str) {
 fn every_command_has_help() {
     let folder = folder();
     check("help", &out(&run(folder.path(), &["--help"])));
-    for command in COMMANDS {
+    for &command in COMMANDS {
         let help = run(folder.path(), &[command, "--help"]);
         assert_eq!(help.status.code(), Some(0));
         check(&format!("help-{command}"), &out(&help));

@@ -1,6 +1,7 @@
 //! End-to-end scenarios. Each runs on the sandbox and on Kubernetes, and its function name selects the expected transcript.
 
 mod kaiwudb;
+mod maintenance;
 mod two_volumes;
 mod storage;
 mod tdengine;
@@ -18,6 +19,7 @@ use crate::sandbox::SandboxEnv;
 use crate::stage::{DriverBehavior, IN_USE, TestEnv};
 use crate::transcript::Transcript;
 use kaiwudb::nodes;
+use maintenance::stopping;
 use storage::{exchanging, expanding, freeing, prepared, recycled, replaced, retaining, returning};
 use tdengine::dnodes;
 use two_volumes::apart;
@@ -56,9 +58,9 @@ macro_rules! journeys {
 }
 
 journeys!(
-    growing, expanding, apart, shrinking, exchanging, replaced, keeping, prepared, recycled,
-    returning, dnodes, nodes, freeing, refused, saved, killed, waiting, locked, corrected, moved,
-    elastic, retaining,
+    stopping, growing, expanding, apart, shrinking, exchanging, replaced, keeping, prepared,
+    recycled, returning, dnodes, nodes, freeing, refused, saved, killed, waiting, locked,
+    corrected, moved, elastic, retaining,
 );
 
 const CLOUD: &str = include_str!("stacks/cloud.toml");

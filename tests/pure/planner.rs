@@ -34,6 +34,7 @@ mod apply_properties;
 mod sequential_drains;
 mod locked;
 mod lost;
+mod maintenance;
 mod region_migration;
 mod injected_faults;
 mod missing_volumes;

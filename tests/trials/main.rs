@@ -2,6 +2,7 @@
 //! trials use every core.
 
 mod dnodes;
+mod maintenance;
 mod mistaken;
 mod rows;
 mod separation;

@@ -4,7 +4,9 @@ use db_engine::engine::Topology;
 
 use crate::desired::DesiredCluster;
 use crate::k8s::object::ObjectKey;
+use crate::observed::shutdown::Shutdown;
 use crate::observed::{DatabaseView, LiveObject, Member};
+use crate::stack::addresses::ResourceAddress;
 use crate::survey::StackSurvey;
 use crate::wording::summarize_names;
 
@@ -23,7 +25,7 @@ pub(super) fn outage(survey: &StackSurvey, name: &str, cluster: &DesiredCluster)
     let cluster_address = survey.stack.cluster_address(name);
     let exists =
         cluster.pools.iter().any(|pool| survey.observed.objects.contains_key(&pool.stateful_set));
-    match survey.observed.databases.get(name)? {
+    match survey.observed.databases.get(name).filter(|_| !is_stopped(survey, name))? {
         DatabaseView::Unreachable { why } => {
             Some(format!("The database of {cluster_address} does not respond: {why}"))
         }
@@ -32,6 +34,20 @@ pub(super) fn outage(survey: &StackSurvey, name: &str, cluster: &DesiredCluster)
         )),
         DatabaseView::Absent | DatabaseView::Available(_) => None,
     }
+}
+
+/// True if a cluster is down on purpose, so that its missing members are not a problem.
+pub(super) fn is_stopped(survey: &StackSurvey, name: &str) -> bool {
+    survey.observed.shutdown(&survey.stack.name, name).is_some()
+}
+
+/// Finds a cluster whose stop or start is unfinished.
+pub(super) fn partly_stopped(survey: &StackSurvey) -> Option<ResourceAddress> {
+    let StackSurvey { stack, desired, observed, .. } = survey;
+    let mut names = desired.clusters.keys();
+    let name =
+        names.find(|name| observed.shutdown(&stack.name, name) == Some(Shutdown::Partial))?;
+    Some(stack.cluster_address(name))
 }
 
 /// Describes why an unready pod is stalled rather than starting, although Kubernetes reports no error.

@@ -29,7 +29,8 @@ pub(super) struct HealthProblem {
 
 /// Returns the most serious problem. Lasting problems come before transient ones.
 pub(super) fn first(survey: &StackSurvey, now: &str) -> Option<HealthProblem> {
-    let clusters = survey.desired.clusters.iter();
+    let clusters =
+        survey.desired.clusters.iter().filter(|(name, _)| !health::is_stopped(survey, name));
     let mut problems: Vec<HealthProblem> =
         clusters.flat_map(|(name, it)| cluster_problems(survey, name, it, now)).collect();
     problems.sort_by_key(|problem| (problem.is_transient, problem.is_explained_by_plan));

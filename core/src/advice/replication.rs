@@ -36,20 +36,23 @@ pub fn health<'a>(
 
 /// Returns the next command if replication has stalled or a replica may be missing rows.
 pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advice> {
-    survey.desired.clusters.values().find_map(|cluster| {
-        let ReplicationHealth { lag, unclean_stops, .. } =
-            health(&survey.desired, cluster, &survey.observed);
-        if let Some(link) = lag.as_ref().and_then(|lag| lag.stalled.first()) {
-            let why = format!("Replication is stalled: {link}.");
-            return Some(Advice { why, command: invocation.command("apply STACK") });
-        }
-        let names: Vec<&str> = unclean_stops.iter().map(String::as_str).collect();
-        (!names.is_empty()).then(|| Advice {
-            why: format!(
-                "{} stopped uncleanly and may be missing acknowledged rows.",
-                summarize_names(&names)
-            ),
-            command: invocation.command("repair STACK"),
-        })
-    })
+    let clusters = survey.desired.clusters.iter();
+    clusters.filter(|(name, _)| !super::health::is_stopped(survey, name)).find_map(
+        |(_, cluster)| {
+            let ReplicationHealth { lag, unclean_stops, .. } =
+                health(&survey.desired, cluster, &survey.observed);
+            if let Some(link) = lag.as_ref().and_then(|lag| lag.stalled.first()) {
+                let why = format!("Replication is stalled: {link}.");
+                return Some(Advice { why, command: invocation.command("apply STACK") });
+            }
+            let names: Vec<&str> = unclean_stops.iter().map(String::as_str).collect();
+            (!names.is_empty()).then(|| Advice {
+                why: format!(
+                    "{} stopped uncleanly and may be missing acknowledged rows.",
+                    summarize_names(&names)
+                ),
+                command: invocation.command("repair STACK"),
+            })
+        },
+    )
 }

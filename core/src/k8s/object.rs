@@ -31,6 +31,8 @@ pub const LABEL_JOB: &str = "batch.kubernetes.io/job-name";
 pub const LABEL_DOMAIN: &str = "tsinfra.dev/quorum-domain";
 /// Label: `true` on the pods that the client Service selects.
 pub const LABEL_SERVES: &str = "tsinfra.dev/serves-clients";
+/// Label of a StatefulSet that `tsinfra stop` scales to zero: the number of members that `tsinfra start` restores.
+pub const LABEL_STOPPED: &str = "tsinfra.dev/stopped";
 pub const LABEL_MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// Annotation: `true` while the cluster's data is protected from deletion.
 pub const ANNOTATION_PROTECT: &str = "tsinfra.dev/protect";

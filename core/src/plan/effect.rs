@@ -37,6 +37,7 @@ impl Step {
         let action_effects = match &self.action {
             Action::Create { .. } => vec![Creates],
             Action::Update { force: true, .. } => vec![Updates, TakesOverFields],
+            Action::Scale { .. } if self.risk == Risk::Stops => vec![Updates, StopsDatabase],
             Action::Update { .. }
             | Action::Hold { .. }
             | Action::SetReclaim { .. }

@@ -104,6 +104,8 @@ rules! {
     Spread = "spread",
     /// A member would start with stale data from an earlier member or from a different database.
     StaleClaim = "stale-claim",
+    /// A stopped cluster cannot be changed, or a cluster cannot be stopped cleanly.
+    Stopped = "stopped",
     /// `tsinfra restart` does not run while the stack has unapplied changes.
     Unapplied = "unapplied",
     /// A replica may be missing rows after an unclean stop.

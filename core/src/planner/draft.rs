@@ -28,6 +28,10 @@ pub struct PlanDraft {
     pub impacts: Vec<RegionImpact>,
     /// The name of the failed member that the plan replaces, if any.
     pub replaces: Option<String>,
+    /// See [`Plan::missing`]. An apply finds these members in its finished plan instead.
+    pub missing: Vec<String>,
+    /// See [`Plan::conclusions`].
+    pub conclusions: Vec<String>,
 }
 
 impl PlanDraft {
@@ -87,7 +91,8 @@ impl PlanDraft {
             conflicts: self.findings.conflicts.into_iter().collect(),
             impacts: self.impacts,
             notes: self.findings.notes,
-            missing: Vec::new(),
+            missing: self.missing,
+            conclusions: self.conclusions,
             inventory,
             is_state_outdated: false,
             databases: crate::desired::members::databases(input.stack),

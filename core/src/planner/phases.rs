@@ -1,6 +1,8 @@
 //! Orders the operations of an apply against each other. An operation takes the steps that it must follow, and returns the steps
 //! that others must follow. Only this file adds dependencies to a step that is already planned.
 
+pub mod maintenance;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::Role;
@@ -89,14 +91,18 @@ pub fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 /// Clears stalled replication before all steps that wait for replicas to catch up, which would otherwise time out.
 pub fn clear_stalls(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     for (name, cluster) in &input.desired.clusters {
-        let Some(own) = clear_stall::steps(input, plan, name, cluster) else { continue };
-        let waits = |(id, step): &(&StepId, &Step)| {
-            !own.contains(id) && step.catch_up_before().or(step.catch_up_after()).is_some()
-        };
-        let waiting = replication::steps_of(input, plan, name).into_iter().filter(waits);
-        let waiting: Vec<StepId> = waiting.map(|(id, _)| id.clone()).collect();
-        plan.steps.order_after(waiting, own.last().cloned());
+        clear_stall_of(input, plan, (name, cluster));
     }
+}
+
+fn clear_stall_of(input: &PlanInput<'_>, plan: &mut PlanDraft, (name, cluster): NamedCluster<'_>) {
+    let Some(own) = clear_stall::steps(input, plan, name, cluster) else { return };
+    let waits = |(id, step): &(&StepId, &Step)| {
+        !own.contains(id) && step.catch_up_before().or(step.catch_up_after()).is_some()
+    };
+    let waiting = replication::steps_of(input, plan, name).into_iter().filter(waits);
+    let waiting: Vec<StepId> = waiting.map(|(id, _)| id.clone()).collect();
+    plan.steps.order_after(waiting, own.last().cloned());
 }
 
 /// Plans the changes to a cluster's database and pools. Returns a forecast of where the removed members' replicas will go.

@@ -4,6 +4,7 @@ pub mod objects;
 pub mod membership;
 pub mod storage;
 pub mod databases;
+pub mod maintenance;
 
 use self::databases::{certificates, database_identity, login, versions};
 use self::membership::{failed_members, node_volumes, quorum, removals, shape};

@@ -12,3 +12,4 @@ pub mod scale_in;
 pub mod replace;
 pub mod ownership;
 pub mod pool;
+pub mod maintenance;

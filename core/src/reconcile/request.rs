@@ -7,7 +7,7 @@ use crate::plan::invocation::Invocation;
 use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
 use crate::stack::Stack;
-use crate::survey::{self, PlanError, PlanRequest, requested};
+use crate::survey::{self, PlanError, PlanRequest, maintenance, requested};
 use crate::world::World;
 
 /// The work to plan. Everything except `Converge` is a one-time request that the stack file does not declare.
@@ -20,6 +20,17 @@ pub enum ReconcileOperation<'a> {
     /// Repairs the replicas of every member with a recorded unclean stop, and of the named member, if any.
     Repair(Option<&'a str>),
     Replace(&'a str),
+    /// Shuts down the clusters at the given address, or all clusters if `None`.
+    Stop(Option<&'a str>),
+    /// Starts the clusters at the given address, or all clusters if `None`.
+    Start(Option<&'a str>),
+}
+
+impl ReconcileOperation<'_> {
+    /// True if the operation is complete only when planning it again finds nothing to do.
+    pub(super) fn is_maintenance(self) -> bool {
+        matches!(self, Self::Stop(_) | Self::Start(_))
+    }
 }
 
 /// A stack, the files that it was loaded from, and the operation to run on it.
@@ -54,6 +65,8 @@ impl ReconcileRequest<'_> {
                 (requested::repair(world, stack, member).await?, all)
             }
             ReconcileOperation::Replace(_) => (stack.clone(), all),
+            ReconcileOperation::Stop(address) => (maintenance::stop(stack, address)?, all),
+            ReconcileOperation::Start(address) => (maintenance::start(stack, address)?, all),
         };
         Ok(ResolvedRequest { original: self, stack, selection })
     }

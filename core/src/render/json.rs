@@ -253,6 +253,11 @@ pub fn outcome_message(
     line(if complete { "info" } else { "error" }, "outcome", &format!("{verb} {word}"), more)
 }
 
+/// Returns the stream message with the result of `stop`, `start` or `vacate`.
+pub fn conclusions(plan: &Plan) -> Value {
+    line("info", "conclusion", &plan.conclusions.join(" "), json!({ "not_running": plan.missing }))
+}
+
 pub fn diagnostic(summary: &str) -> Value {
     line("error", "diagnostic", summary, json!({ "severity": "error", "summary": summary }))
 }

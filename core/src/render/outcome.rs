@@ -60,6 +60,11 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
     text
 }
 
+/// Formats the result of `stop`, `start` or `vacate`, from the empty plan that confirms it.
+pub fn conclusions(plan: &Plan) -> String {
+    plan.conclusions.iter().map(|it| format!("\n{}\n", wrap(it, "", ""))).collect()
+}
+
 /// Describes the holder of a stack's lock, in two lines.
 pub fn held_by(lock: &StackLock) -> String {
     let StackLock { holder, purpose, acquired, renewed, .. } = lock;

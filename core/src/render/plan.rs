@@ -72,6 +72,9 @@ pub fn no_changes(plan: &Plan, paint: Paint) -> String {
         return format!("{what} in the selected part of stack `{stack}`.\n");
     }
     let what = paint.strong("No changes.");
+    if !plan.conclusions.is_empty() {
+        return format!("{what}\n{}", super::outcome::conclusions(plan));
+    }
     let (mut text, verb) = match plan.purpose {
         PlanPurpose::Apply if !plan.missing.is_empty() => {
             (not_running_note(&plan.missing), "apply")

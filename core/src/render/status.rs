@@ -19,6 +19,7 @@ use crate::desired::{Desired, DesiredCluster, DesiredPool, interference_warnings
 use crate::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use crate::lock::StackLock;
 use crate::names::{self, NameIndex};
+use crate::observed::shutdown::Shutdown;
 use crate::observed::{self, DatabaseView, LiveObject, Observed};
 use crate::plan::colocation;
 use crate::plan::leaders::LeaderCounts;
@@ -168,6 +169,10 @@ fn id_in_state<'a>(cluster: &str, observed: &'a Observed) -> Option<&'a str> {
 /// Summarizes a database's version and ID in one line, or explains why they are unknown.
 pub fn database_line(cluster: &DesiredCluster, observed: &Observed) -> String {
     match observed.databases.get(&cluster.database.cluster) {
+        _ if shutdown(cluster, observed) == Some(Shutdown::Complete) => {
+            "stopped. To start the cluster, run `tsinfra start`".to_owned()
+        }
+        _ if shutdown(cluster, observed).is_some() => "partly stopped".to_owned(),
         Some(DatabaseView::Available(topology)) => {
             let line = format!("version {}, id {}", topology.version, topology.cluster_id);
             match id_in_state(&cluster.database.cluster, observed) {
@@ -191,6 +196,10 @@ pub fn database_line(cluster: &DesiredCluster, observed: &Observed) -> String {
         }
         Some(DatabaseView::Absent) | None => "no ready member to query".to_owned(),
     }
+}
+
+fn shutdown(cluster: &DesiredCluster, observed: &Observed) -> Option<Shutdown> {
+    observed.shutdown(cluster.database.labels.get(LABEL_STACK)?, &cluster.database.cluster)
 }
 
 fn lock(stack: &Stack, observed: &Observed) -> Option<StackLock> {
@@ -259,10 +268,11 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
         table.load_style(presets::NOTHING);
         table.set_header(["MEMBER", "ROLE", "POD", "NODE", "PVC", "DATABASE", &held]);
         let mut reasons = String::new();
+        let absent = if shutdown(cluster, observed).is_some() { "stopped" } else { "missing" };
         for member in members(stack, cluster, observed) {
             let MemberRow { name, title, pod, node, claim, database, regions } = member;
             let pod = if pod == NO_POD {
-                "missing".to_owned()
+                absent.to_owned()
             } else if pod.chars().count() > POD_WIDTH {
                 reasons.push_str(&wrap(&format!("{name}: {pod}"), "  ", "    "));
                 reasons.push('\n');
@@ -322,6 +332,7 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
             json!({
                 "members": members, "database": view, "id_on_record": id_in_state(name, observed),
                 "replication": replication::json(health.lag.as_ref()),
+                "shutdown": shutdown(cluster, observed),
                 "unclean_stops": health.unclean_stops,
                 "pending_restart": health.pending_restart,
             }),

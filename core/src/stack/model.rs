@@ -65,13 +65,27 @@ pub enum RequestedOperation {
     Replace(ObjectKey),
     /// Finishes a pod replacement that found replication stalled in its last step. Clears the stall and labels the new PVCs.
     FinishReplacement,
+    Maintenance {
+        /// The tsinfra command that requested the task, with `STACK` in place of the file name.
+        command: String,
+        task: Maintenance,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Maintenance {
+    /// `tsinfra stop`, with the current names of the clusters.
+    Stop(BTreeSet<String>),
+    /// `tsinfra start`, with the current names of the clusters.
+    Start(BTreeSet<String>),
 }
 
 impl RequestedOperation {
-    /// Returns the command line of a requested restart or repair. A replacement's command is derived from its plan instead.
+    /// Returns the command line of a requested operation. A replacement's command is derived from its plan instead.
     pub fn command(&self) -> Option<&str> {
         match self {
             Self::Restart { command, .. } | Self::Repair { command, .. } => Some(command),
+            Self::Maintenance { command, .. } => Some(command),
             Self::Nothing | Self::Replace(_) | Self::FinishReplacement => None,
         }
     }
@@ -83,7 +97,7 @@ impl RequestedOperation {
 
     /// Returns whether the plan contains only the requested operation, and ignores other differences from the stack.
     pub fn ignores_changes(&self) -> bool {
-        matches!(self, Self::Repair { .. } | Self::FinishReplacement)
+        matches!(self, Self::Repair { .. } | Self::FinishReplacement | Self::Maintenance { .. })
     }
 }
 

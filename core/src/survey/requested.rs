@@ -72,6 +72,6 @@ pub fn finish_replacement(stack: &Stack) -> Stack {
     Stack { requested: RequestedOperation::FinishReplacement, ..stack.clone() }
 }
 
-fn command(subcommand: &str, argument: Option<&str>) -> String {
+pub(super) fn command(subcommand: &str, argument: Option<&str>) -> String {
     format!("{subcommand} STACK {}", argument.unwrap_or_default()).trim_end().to_owned()
 }

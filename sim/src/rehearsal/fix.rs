@@ -85,7 +85,7 @@ impl Fix {
                     claim,
                 )))
             }
-            Rule::Placement => refusal.consents.first().cloned().map(Self::Consent),
+            Rule::Placement | Rule::Stopped => refusal.consents.first().cloned().map(Self::Consent),
             _ => None,
         }
     }

@@ -2,6 +2,7 @@
 
 pub mod orphans;
 pub mod members;
+pub mod live_pools;
 pub mod durations;
 pub mod retired_pools;
 pub mod seed;

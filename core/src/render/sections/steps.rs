@@ -203,6 +203,9 @@ fn warning(step: &Step) -> Option<String> {
         Risk::Restarts => {
             Some("rolling restart: each pod restarts after the previous pod is ready".to_owned())
         }
+        Risk::Stops if matches!(step.action, Action::Scale { .. }) => {
+            Some("downtime: the database is unavailable until you start it".to_owned())
+        }
         Risk::Stops => {
             Some("downtime: the database is unavailable until this restart is complete".to_owned())
         }

@@ -5,6 +5,7 @@ mod directories;
 mod quorum;
 mod rows;
 mod separation;
+mod shutdown;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -255,6 +256,9 @@ impl SafetyMonitor {
         let (known, from) = (actor.last_observed.unwrap_or(cluster), replicas(live));
         if from > to {
             self.scaled_in.insert((object.clone(), to));
+        }
+        if self.check_shutdown(known, (object, live), to) {
+            return;
         }
         if from > to + 1 {
             self.report(format!("rule 6: {object} is scaled in by more than one member at a time"));

@@ -3,7 +3,7 @@
 use db_engine::replica_map::Load;
 use serde_json::json;
 use tsinfra::permissions::missing;
-use tsinfra::survey::requested;
+use tsinfra::survey::{maintenance, requested};
 
 use super::super::injected_faults::*;
 use super::super::required_permissions::RestrictedWorld;
@@ -298,6 +298,11 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
             .edit_stack(VERSION, &format!("{VERSION}\nspread = \"zone\""))
             .expect_fix("label the nodes")
             .inject(|world, stack| assert!(world.add_prerequisites(&Prerequisites::for_stack(stack)))),
+        Rule::Stopped => {
+            user.apply().inject(|world, stack| drop(apply_all(world, &maintenance::stop(stack, None).unwrap())));
+            user.edit_stack("8Gi", "9Gi").expect_fix("run `tsinfra start STACK cluster.history` first");
+            user.inject(|world, stack| drop(apply_all(world, &maintenance::start(stack, None).unwrap())))
+        }
         Rule::Unapplied => {
             let restart = |user: &User| {
                 block_on(requested::restart(&user.world, &stack(&user.text), None)).unwrap().0

@@ -19,7 +19,8 @@ pub fn find(
     (selection, parts): (&Selection, &ObjectOwners),
 ) -> Vec<String> {
     let (mut missing, targets) = (BTreeSet::new(), StepTargets::from_plan(plan));
-    for cluster in &input.model.clusters {
+    let is_stopped = |name: &str| input.observed.shutdown(&input.stack.name, name).is_some();
+    for cluster in input.model.clusters.iter().filter(|it| !is_stopped(it.name)) {
         let is_left = |pool: &&PoolModel<'_>| {
             selection.selects(&pool.stateful_set, parts)
                 && !targets.objects.contains(&pool.stateful_set)

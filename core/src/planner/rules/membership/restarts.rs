@@ -56,7 +56,7 @@ pub fn refuse_other_changes(input: &PlanInput<'_>, draft: &PlanDraft) -> Finding
 }
 
 /// True if a change leaves an object as it is, or only updates its pod template to this tsinfra version's revision.
-fn is_template_revision(input: &PlanInput<'_>, key: &ObjectKey, change: &Change) -> bool {
+pub fn is_template_revision(input: &PlanInput<'_>, key: &ObjectKey, change: &Change) -> bool {
     let is_revised = |field: &FieldChange| {
         is_in_template(key, field) && !restarts_members(input, key, field)
             || [ANNOTATION_TEMPLATE_REVISION, ANNOTATION_PENDING_RESTART]

@@ -10,6 +10,7 @@ use crate::plan::{Change, ChangeOperation, FieldChange};
 use crate::planner::facts::membership::orphans;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
+use crate::planner::rules::maintenance::stopped_clusters::is_caused_by_stop;
 
 /// Reports drift, and returns `changes`. A change that only corrects drift gets that drift as its printed reason.
 pub fn report(input: &PlanInput<'_>, mut changes: Changes) -> (Changes, Findings) {
@@ -63,7 +64,10 @@ fn field_drift(
         input.observed.inventory.as_ref().and_then(|it| it.items.get(key));
     let as_applied = kind == Some(DriftKind::Replaced)
         || item.is_some_and(|item| item.is_last_applied(manifest));
-    let drifted = |field: &&FieldChange| as_applied || field.drifted_by.is_some();
+    let live = input.observed.objects.get(key)?;
+    let drifted = |field: &&FieldChange| {
+        (as_applied || field.drifted_by.is_some()) && !is_caused_by_stop(live, field)
+    };
     let fields: Vec<FieldChange> =
         change.fields.iter().filter(drifted).map(FieldChange::reversed).collect();
     if as_applied && change.fields.iter().all(|field| field.drifted_by.is_none()) {

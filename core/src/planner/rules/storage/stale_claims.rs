@@ -83,6 +83,8 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
             Some(true) => {}
             // A member lost while its StatefulSet was deleted must be able to return without a database query.
             None if !orphaned.is_empty() => {}
+            // The PVCs of a stopped pool belong to its stopped members.
+            None if pool.live.and_then(LiveObject::stopped_replicas) > Some(ordinal) => {}
             // If all members or a majority of voters were stopped, the database cannot respond until they return.
             None if (current == 0 || !members::is_majority(pool, current))
                 && members::was_applied(pool) => {}

@@ -21,24 +21,34 @@ use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 /// Adds recovery steps for each database that appears stuck, and returns true if it added any. The caller then plans nothing
 /// else, because the effect of other changes on an unresponsive database is unknown.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> bool {
-    let before = plan.steps.all().len();
-    for (name, cluster) in &input.desired.clusters {
-        if input.observed.topology(name).is_some() {
-            continue;
-        }
-        // Members that were scaled away come first: a restarted process waits for their DNS names.
-        let planned = plan.steps.all().len();
-        cluster.pools.iter().for_each(|pool| restore_members(input, plan, name, pool));
-        let sets = cluster.pools.iter().map(|pool| &pool.stateful_set);
-        if plan.steps.all().len() == planned
-            && database::inventory_id(input, name).is_some()
-            && input.observed.is_leader_hung(&cluster.database, sets)
-            && let Some(pool) = cluster.seed_pool()
-        {
-            restart_suspects(input, plan, (name, cluster, pool));
-        }
+    let clusters = input.desired.clusters.iter();
+    clusters.filter(|(name, cluster)| for_cluster(input, plan, name, cluster)).count() > 0
+}
+
+/// Adds the recovery steps for one database, and returns true if it added any.
+pub fn for_cluster(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    name: &str,
+    cluster: &DesiredCluster,
+) -> bool {
+    if input.observed.topology(name).is_some()
+        || input.observed.shutdown(&input.stack.name, name).is_some()
+    {
+        return false;
     }
-    plan.steps.all().len() > before
+    // Members that were scaled away come first: a restarted process waits for their DNS names.
+    let planned = plan.steps.all().len();
+    cluster.pools.iter().for_each(|pool| restore_members(input, plan, name, pool));
+    let sets = cluster.pools.iter().map(|pool| &pool.stateful_set);
+    if plan.steps.all().len() == planned
+        && database::inventory_id(input, name).is_some()
+        && input.observed.is_leader_hung(&cluster.database, sets)
+        && let Some(pool) = cluster.seed_pool()
+    {
+        restart_suspects(input, plan, (name, cluster, pool));
+    }
+    plan.steps.all().len() > planned
 }
 
 /// Scales a manually scaled-down StatefulSet back up, and changes nothing else. A restarted member does not respond until the DNS

@@ -25,6 +25,9 @@ fn describe(key: &ObjectKey, live: &LiveObject) -> String {
         _ => None,
     };
     match (key.kind, live.as_set().replicas(), size) {
+        (Kind::StatefulSet, Some(0), _) if live.stopped_replicas().is_some() => {
+            "already stopped".to_owned()
+        }
         (Kind::StatefulSet, Some(1), _) => "stops 1 member".to_owned(),
         (Kind::StatefulSet, Some(members), _) => format!("stops {members} members"),
         (_, _, Some(size)) => size.to_owned(),

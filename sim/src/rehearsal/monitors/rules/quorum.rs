@@ -98,6 +98,7 @@ impl SafetyMonitor {
         self.full_size.retain(|(cluster, _), _| exists(cluster));
         self.deleting.retain(exists);
         self.bootstrapped.retain(exists);
+        self.exempt_stopped_clusters(cluster);
         for (quorum, desired) in &desired {
             let ready = ready.get(quorum).copied().unwrap_or(0);
             let full = self.full_size.get(quorum).copied();

@@ -1,0 +1,97 @@
+//! `tsinfra stop`, `start` and `vacate`: planned maintenance of clusters and Kubernetes nodes.
+
+use std::path::Path;
+
+use clap::Args;
+
+use crate::cli::exit::{CommandError, Exit};
+use crate::cli::input::source;
+use crate::cli::options::{ConsentOptions, RunOptions, StackArgument, TargetOptions};
+use crate::cli::output::screen::Screen;
+use crate::cli::terminal::Terminal;
+use crate::plan::PlanPurpose;
+use crate::reconcile::ReconcileOperation;
+
+pub(crate) const STOP_EXAMPLES: &str = "\
+Examples:
+  # Stop all clusters of the stack
+  tsinfra stop stack.toml
+
+  # Stop one cluster
+  tsinfra stop stack.toml cluster.history
+
+Warning: downtime. The cluster serves no clients until you run `tsinfra start`.
+
+tsinfra waits until the replicas have caught up, then scales the pools to zero. Control pools stop
+last. Volumes and data are kept. `apply` does not start a stopped cluster. If the command is
+interrupted, run it again.";
+
+pub(crate) const START_EXAMPLES: &str = "\
+Examples:
+  # Start all stopped clusters of the stack
+  tsinfra start stack.toml
+
+  # Start one cluster
+  tsinfra start stack.toml cluster.history
+
+The cluster starts with the members and settings that it had when it was stopped. The command waits
+until every member serves. To apply changes in the stack, run `tsinfra apply` afterwards.";
+
+/// Options of `start`, which `stop` also has.
+#[derive(Debug, Args)]
+pub(crate) struct StartOptions {
+    #[command(flatten)]
+    stack: StackArgument,
+    /// Cluster or module address, such as cluster.history [default: all clusters]
+    #[arg(value_name = "ADDRESS")]
+    address: Option<String>,
+    #[command(flatten)]
+    pub(crate) run: RunOptions,
+}
+
+/// Options of `stop`.
+#[derive(Debug, Args)]
+pub(crate) struct StopOptions {
+    #[command(flatten)]
+    pub(crate) shared: StartOptions,
+    #[command(flatten)]
+    consent: ConsentOptions,
+}
+
+pub(crate) fn stop(
+    options: &StopOptions,
+    target: &TargetOptions,
+    screen: &Screen,
+) -> Result<Exit, CommandError> {
+    let StartOptions { stack, address, run } = &options.shared;
+    let operation = ReconcileOperation::Stop(address.as_deref());
+    reconcile(
+        Terminal::new(run, screen),
+        (&stack.stack, target),
+        &options.consent.addresses,
+        operation,
+    )
+}
+
+pub(crate) fn start(
+    options: &StartOptions,
+    target: &TargetOptions,
+    screen: &Screen,
+) -> Result<Exit, CommandError> {
+    let StartOptions { stack, address, run } = options;
+    let operation = ReconcileOperation::Start(address.as_deref());
+    reconcile(Terminal::new(run, screen), (&stack.stack, target), &[], operation)
+}
+
+/// Shows each plan of an operation and applies it after approval. Members that stay down make the command fail.
+fn reconcile(
+    terminal: Terminal<'_>,
+    (file, target): (&Path, &TargetOptions),
+    consents: &[String],
+    operation: ReconcileOperation<'_>,
+) -> Result<Exit, CommandError> {
+    terminal.require_approval_for_json()?;
+    let source = source::stack(file, target)?;
+    let (plan, exit) = terminal.reconcile(&source, PlanPurpose::Apply, consents, operation)?;
+    Ok(if exit == Exit::Success && !plan.missing.is_empty() { Exit::TimedOut } else { exit })
+}
