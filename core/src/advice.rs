@@ -1,5 +1,6 @@
 //! Suggests the next command for a problem that neither Kubernetes nor a running apply will fix.
 
+mod certificates;
 mod problems;
 mod health;
 pub mod replication;
@@ -82,6 +83,12 @@ pub fn next(
         return advice(why, &format!("start STACK {address}"));
     }
     let problem = problems::first(survey, now);
+    // An expired certificate explains an outage, and an expiring one matters more than a member that is starting.
+    let is_minor =
+        problem.as_ref().is_none_or(|it| it.is_transient) || !observed.expired.is_empty();
+    if let Some(advice) = certificates::next(survey, invocation, now).filter(|_| is_minor) {
+        return Some(advice);
+    }
     if let Some(plan) = plan.filter(|_| problem.as_ref().is_none_or(|it| it.is_explained_by_plan)) {
         let mut deleted = plan.drift.iter().filter(|drift| drift.kind == DriftKind::Deleted);
         if let Some(deleted) = deleted.find(|drift| plan.changes.contains_key(&drift.object)) {

@@ -3,6 +3,8 @@
 //! A manifest only requests certificates, through annotations. The certificates are issued when the manifest is written to
 //! Kubernetes, so plans and the state never contain a private key.
 
+pub mod served;
+
 use std::collections::BTreeMap;
 
 use base64::Engine as _;
@@ -22,6 +24,14 @@ pub const EXPIRY_KEY: &str = "until";
 /// receive.
 pub const FILES: [&str; 5] =
     ["ca.crt", "node.crt", "node.key", "client.root.crt", "client.root.key"];
+
+/// The files of a member that only serves TLS to clients, named as cert-manager names them.
+pub const SERVER_FILES: [&str; 2] = ["tls.crt", "tls.key"];
+
+pub const CA_FILE: &str = "ca.crt";
+
+/// Annotation of a Secret that requests [`SERVER_FILES`] instead of [`FILES`].
+pub const ANNOTATION_SERVER_ONLY: &str = "tsinfra.dev/tls-server-only";
 
 /// The files that the root user needs to log in.
 pub const CLIENT_FILES: [&str; 3] = ["ca.crt", "client.root.crt", "client.root.key"];
@@ -53,7 +63,7 @@ pub fn expiry(manifest: &Value, live: Option<&Value>, now: Timestamp) -> Timesta
     live.and_then(stored_expiry).unwrap_or(now + VALIDITY)
 }
 
-fn stored_expiry(secret: &Value) -> Option<Timestamp> {
+pub fn stored_expiry(secret: &Value) -> Option<Timestamp> {
     let expiry = STANDARD.decode(ObjectView(secret).data()?.get(EXPIRY_KEY)?.as_str()?).ok()?;
     std::str::from_utf8(&expiry).ok()?.parse().ok()
 }

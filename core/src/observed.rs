@@ -1,5 +1,6 @@
 //! An observation: a snapshot of Kubernetes and the databases, as plain data.
 
+mod certificate;
 mod member;
 mod memo;
 mod objects;
@@ -18,6 +19,7 @@ use db_engine::replication::Streams;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use certificate::SuppliedCertificate;
 pub use member::{Member, stop_delay};
 pub use memo::Memo;
 pub use objects::Objects;
@@ -65,6 +67,12 @@ pub struct Observed {
     /// planner has no clock.
     #[serde(skip)]
     pub expiring: BTreeMap<ObjectKey, String>,
+    /// The pods whose generated certificates have expired.
+    #[serde(skip)]
+    pub expired: BTreeSet<ObjectKey>,
+    /// The certificate in each requested `tls.secret`, or the reason why members cannot use that Secret.
+    #[serde(skip)]
+    pub supplied_certificates: BTreeMap<ObjectKey, Result<SuppliedCertificate, String>>,
     /// The stack's state.
     pub inventory: Option<Inventory>,
 }

@@ -40,6 +40,7 @@ pub use diagnostics::{Label, StackError, StackErrors};
 pub use model::Maintenance;
 pub(crate) use model::POOL_NAME_MAX;
 pub use model::Spread;
+pub use model::TlsSource;
 pub use model::network::{AllowedSources, Discovery, Metrics, TrafficSource};
 pub use model::{
     Cluster, Expose, ExposeKind, HELPER_IMAGE, Image, LocalVolume, PodIdentity, PodOptions, Pool,

@@ -303,6 +303,8 @@ pub struct ClusterSpec {
     pub seed_host: String,
     /// True if the stack explicitly lets members run without TLS certificates. Only some engines require this opt-in.
     pub is_insecure: bool,
+    /// True if the stack sets `tls`. Engines whose members always use certificates ignore this value.
+    pub serves_tls: bool,
     /// The stack's `durability`. `None` if the stack omits the key.
     pub durability: Option<Durability>,
 }

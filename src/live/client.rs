@@ -12,5 +12,5 @@ pub(crate) mod request;
 #[cfg(test)]
 pub(crate) mod scripted;
 pub(crate) mod trace;
-pub(crate) mod trust;
+pub(super) mod trust;
 pub(crate) mod warning;

@@ -48,6 +48,7 @@ use session::{LoginOutcome, Session};
 use transport::{Transport, transports};
 
 pub(crate) use execute::execute;
+pub(crate) use tls::secret::read_supplied;
 
 /// The time added to the timeout for each query of topology details or replica locations. IoTDB returns 10,000 rows faster.
 const PER_STATEMENT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -319,7 +320,8 @@ mod tests {
                 let http = http::HttpConnection::connect(line).await.expect("a connection");
                 api.idle
                     .put("uid", IdleConnection { http, forwards: stream::PortForwards::default() });
-                let pod = Transport::Pod { name: "a-0".to_owned(), uid: "uid".to_owned() };
+                let pod =
+                    Transport::Pod { name: "a-0".to_owned(), uid: "uid".to_owned(), served: None };
                 let view = view_via_transports(&api, &scope(None), vec![pod]).await;
                 assert!(format!("{view:?}").contains("a-0: forwarding port 18080"), "{view:?}");
                 assert_eq!(*log.borrow(), ["GET /api/v1/namespaces/tsdb/pods/a-0/portforward"]);

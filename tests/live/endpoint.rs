@@ -138,6 +138,7 @@ fn probe_spec(topology: &Topology, keep_days: u32) -> ClusterSpec {
         seed_host: topology.voters.keys().next().cloned().unwrap_or_default(),
         split_for: Vec::new(),
         is_insecure: false,
+        serves_tls: false,
         durability: None,
     }
 }

@@ -36,5 +36,6 @@ mod spread;
 mod stage;
 mod state;
 mod concurrent;
+mod tls;
 mod transcript;
 mod twin;

@@ -64,6 +64,8 @@ struct State {
     logins: BTreeMap<ClusterKey, String>,
     /// The data of each member's certificate Secret, by pod IP.
     certificates: BTreeMap<IpAddr, Value>,
+    /// The Secret data that each pod read at its start, by pod UID.
+    loaded: BTreeMap<String, Value>,
     /// The number of times that each cluster received each mutating statement.
     changes: BTreeMap<ClusterKey, BTreeMap<String, usize>>,
 }
@@ -216,8 +218,10 @@ impl Shared {
         for member in &observed.ready {
             let address = member.process.address.clone();
             state.members.insert(member.ip, (member.cluster_key.clone(), address));
-            let certificates = member.certificates.iter().map(|it| (member.ip, it.clone()));
-            state.certificates.extend(certificates);
+            if let Some(data) = member.certificates.as_ref().filter(|it| !it.is_null()) {
+                let loaded = state.loaded.entry(member.uid.clone()).or_insert(data.clone()).clone();
+                state.certificates.insert(member.ip, loaded);
+            }
         }
         for (cluster_key, cluster) in &mut state.clusters {
             let here = |member: &&TwinMember| member.cluster_key == *cluster_key;

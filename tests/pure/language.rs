@@ -188,7 +188,7 @@ fn aliases_resolve_to_keys() {
         ("extraConfig", "settings"),
         ("livenessProbe", "ready_within"),
         ("deletionProtection", "protect"),
-        ("tls", "insecure"),
+        ("ssl", "tls"),
     ];
     for (word, key) in words {
         let found = language::find_by_alias(&entries, word);

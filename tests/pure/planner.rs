@@ -9,6 +9,7 @@ mod budgets;
 mod capacity;
 mod cases;
 mod certificates;
+mod client_tls;
 mod recovery;
 mod compute_nodes;
 mod custom_names;

@@ -1,31 +1,33 @@
 //! The Secret that holds a cluster's TLS certificates.
 
+pub mod mount;
+
 use std::collections::BTreeSet;
 
-use db_engine::drivers::driver;
 use serde_json::{Value, json};
 
 use super::{DesiredObject, labels, members};
-use crate::certificates;
+use crate::certificates::served::{ANNOTATION_EXTRA_NAMES, ANNOTATION_PREVIOUS_EXPIRY};
+use crate::certificates::{self, ANNOTATION_SERVER_ONLY};
 use crate::k8s::object::{
     ANNOTATION_CERTIFICATES, ANNOTATION_NAMES, ANNOTATION_RENEWED, Kind, ObjectKey,
 };
 use crate::k8s::views::StatefulSetView;
 use crate::observed::Observed;
-use crate::stack::addresses::object_name_for;
-use crate::stack::{Cluster, Stack};
+use crate::stack::addresses::certificate_secret_name;
+use crate::stack::{Cluster, Stack, TlsSource};
 
-/// Returns the key of a cluster's certificate Secret, or `None` if the cluster uses no certificates.
+/// Returns the key of a cluster's certificate Secret, or `None` if tsinfra issues no certificates for the cluster.
 pub fn key(stack: &Stack, cluster: &Cluster) -> Option<ObjectKey> {
-    let uses_certificates =
-        driver(cluster.engine).info().insecure_key.is_some() && !cluster.is_insecure;
+    let uses_certificates = mount::is_mutual(cluster) && !cluster.is_insecure
+        || matches!(cluster.tls, Some(TlsSource::Generated(_)));
     uses_certificates
         .then(|| ObjectKey::namespaced(Kind::Secret, &stack.namespace, name(&cluster.name)))
 }
 
 /// Returns the name of a cluster's certificate Secret, given the cluster's name before any rename.
 pub fn name(cluster: &str) -> String {
-    format!("{}-certificates", object_name_for(cluster))
+    certificate_secret_name(cluster)
 }
 
 /// Returns the manifest of a cluster's certificate Secret, without the certificates and private keys.
@@ -36,7 +38,7 @@ pub fn object(
 ) -> Option<(ObjectKey, DesiredObject)> {
     let key = key(stack, cluster)?;
     let CertificateIssue { number, renewed } = issue(stack, observed, cluster)?;
-    let manifest = json!({
+    let mut manifest = json!({
         "apiVersion": Kind::Secret.api_version(),
         "kind": Kind::Secret.as_str(),
         "type": "Opaque",
@@ -51,8 +53,25 @@ pub fn object(
             },
         },
     });
+    // Members keep the previous certificates until they restart, which an interrupted apply may postpone.
+    let stored =
+        observed.objects.get(&key).and_then(|it| it.annotation(ANNOTATION_PREVIOUS_EXPIRY));
+    let previous = observed.expiring.get(&key).map(String::as_str).or(stored);
+    let optional = [
+        (ANNOTATION_PREVIOUS_EXPIRY, previous.map(str::to_owned)),
+        (ANNOTATION_EXTRA_NAMES, extra_names(cluster)),
+        (ANNOTATION_SERVER_ONLY, (!mount::is_mutual(cluster)).then(|| "true".to_owned())),
+    ];
+    for (name, value) in optional.into_iter().filter(|(_, value)| value.is_some()) {
+        manifest["metadata"]["annotations"][name] = json!(value);
+    }
     let summary = "TLS certificates, valid for 5 years".to_owned();
     Some((key, DesiredObject::new(manifest, summary)))
+}
+
+/// Returns a cluster's `tls.names` as an annotation value.
+pub fn extra_names(cluster: &Cluster) -> Option<String> {
+    Some(cluster.tls_names().join(",")).filter(|names| !names.is_empty())
 }
 
 /// The sequence numbers that count how often a cluster's certificates have been issued.
@@ -85,7 +104,7 @@ fn issue(stack: &Stack, observed: &Observed, cluster: &Cluster) -> Option<Certif
 
 /// Returns the sequence number of the certificates that a StatefulSet's pods must use. The number is stored in the pod template,
 /// so changing it restarts the pods.
-pub fn issue_for_members(
+fn issue_for_members(
     stack: &Stack,
     observed: &Observed,
     cluster: &Cluster,
@@ -127,7 +146,12 @@ fn names(stack: &Stack, observed: &Observed, cluster: &Cluster) -> String {
         set.is_some_and(|set| observed.objects.contains_key(&set))
     };
     let departing = existing.iter().filter(set_exists).cloned();
-    let wanted: BTreeSet<String> = members.chain(client_names).chain(departing).collect();
-    let names = if existing.is_superset(&wanted) { existing } else { wanted };
+    let extra = cluster.tls_names().into_iter().map(str::to_owned);
+    let wanted: BTreeSet<String> =
+        members.chain(client_names).chain(departing).chain(extra).collect();
+    // A name that the user has removed from `tls.names` must not stay valid.
+    let stored = live.and_then(|live| live.annotation(ANNOTATION_EXTRA_NAMES));
+    let is_current = stored == extra_names(cluster).as_deref() && existing.is_superset(&wanted);
+    let names = if is_current { existing } else { wanted };
     names.into_iter().collect::<Vec<String>>().join(",")
 }

@@ -58,6 +58,7 @@ pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
         split_for: split_targets(stack, cluster),
         seed_host: address(stack, &stack.names.set_name(&cluster.name, seed), 0),
         is_insecure: cluster.is_insecure,
+        serves_tls: cluster.tls.is_some(),
         durability: cluster.durability,
     }
 }
@@ -92,7 +93,7 @@ pub fn database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
         labels,
         port: ports.into_iter().flatten().next().unwrap_or_default(),
         credentials: cluster.credentials.clone(),
-        certificates: certificates::key(stack, cluster).map(|secret| secret.name),
+        certificates: certificates::mount::mounted_key(stack, cluster).map(|secret| secret.name),
         url: cluster.url.clone(),
         secret_settings: secret_settings::for_statements(cluster),
         has_custom_names: stack.names.has_custom_names(&cluster.name),

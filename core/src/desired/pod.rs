@@ -5,7 +5,6 @@ use serde_json::{Map, Value, json};
 
 use super::services::metrics;
 use super::{certificates, labels, secret_settings};
-use crate::certificates::FILES;
 use crate::k8s::object::ANNOTATION_CONTAINER;
 use crate::names::ResourceNames;
 use crate::stack::{Cluster, PodIdentity, Pool, Stack, Toleration};
@@ -234,8 +233,10 @@ fn env(cluster: &Cluster, pool: &Pool, workload: &Workload) -> Vec<Value> {
 fn volumes(stack: &Stack, cluster: &Cluster, workload: &Workload) -> Vec<Value> {
     let scratch = workload.scratch_dirs.iter();
     let scratch = scratch.map(|(name, _)| json!({ "name": name, "emptyDir": {} }));
-    let secret = certificates::key(stack, cluster).filter(|_| workload.certificates.is_some());
-    let items = FILES.map(|file| json!({ "key": file, "path": file }));
+    let secret = certificates::mount::mounted_key(stack, cluster)
+        .filter(|_| workload.certificates.is_some());
+    let files = certificates::mount::mounted_files(cluster).iter();
+    let items: Vec<Value> = files.map(|file| json!({ "key": file, "path": file })).collect();
     let secret = secret.map(|secret| {
         json!({
             "name": CERTIFICATES,

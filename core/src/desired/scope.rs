@@ -35,6 +35,11 @@ pub fn scope(stack: &Stack) -> ReadScope {
         databases: members::databases(stack),
         // The zones of the nodes determine the pod templates.
         nodes: !has_local_tier && stack.clusters.values().any(|it| it.spread.is_some()),
+        tls_secrets: stack
+            .clusters
+            .values()
+            .filter_map(|it| certificates::mount::supplied_key(stack, it))
+            .collect(),
         inventory: Some((stack.namespace.clone(), stack.name.clone())),
         ..ReadScope::default()
     }

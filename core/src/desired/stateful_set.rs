@@ -12,8 +12,8 @@ use super::{
     seed, spread,
 };
 use crate::k8s::object::{
-    ANNOTATION_CERTIFICATES, ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, FIELD_MANAGER, Kind,
-    ObjectKey, tier_address_annotation,
+    ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, FIELD_MANAGER, Kind, ObjectKey,
+    tier_address_annotation,
 };
 use crate::observed::Observed;
 use crate::stack::addresses::ResourceAddress;
@@ -44,9 +44,8 @@ pub fn object(
     {
         template["spec"]["serviceAccountName"] = json!("default");
     }
-    // Members read certificates only at startup, so a new issue must change the template.
-    if let Some(issue) = certificates::issue_for_members(stack, observed, cluster, &key) {
-        template["metadata"]["annotations"][ANNOTATION_CERTIFICATES] = json!(issue.to_string());
+    if workload.certificates.is_some() {
+        certificates::mount::annotate(&mut template, stack, observed, (cluster, &key));
     }
     let mut manifest = json!({
         "apiVersion": Kind::StatefulSet.api_version(),

@@ -36,6 +36,8 @@ pub struct ReadScope {
     pub metrics: Vec<(DatabaseScope, BTreeSet<ObjectKey>)>,
     /// The databases whose credentials Secret to validate before any login.
     pub logins: Vec<DatabaseScope>,
+    /// The users' TLS Secrets to validate.
+    pub tls_secrets: BTreeSet<ObjectKey>,
     /// The namespace and name of the stack whose state to read.
     pub inventory: Option<(String, String)>,
     /// Whether to list all Nodes, if permitted.
@@ -95,7 +97,7 @@ pub struct DatabaseScope {
     pub port: u16,
     /// The Secret with `user` and `password`, or `None` for the engine's default credentials.
     pub credentials: Option<String>,
-    /// The Secret with the root user's client certificates, or `None` if the cluster uses no certificates.
+    /// The Secret with the cluster's certificates, or `None` if the cluster uses no certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates: Option<String>,
     /// The stack's `connect.url`, or `None` to port-forward to one of the pods.

@@ -102,7 +102,8 @@ impl RbacResource {
             Self::Core("secrets") => {
                 let cluster_secrets = |cluster: &Cluster| {
                     let settings = secret_settings::for_statements(cluster).into_values();
-                    settings.map(|it| it.secret).chain(cluster.credentials.clone())
+                    let tls = cluster.tls_secret().map(str::to_owned);
+                    settings.map(|it| it.secret).chain(cluster.credentials.clone()).chain(tls)
                 };
                 stack.clusters.values().flat_map(cluster_secrets).collect()
             }
@@ -144,7 +145,9 @@ impl RuleCondition {
             }
             Self::UsesPortForward => cluster(|it| it.url.is_none()),
             Self::ReadsSecrets => cluster(|it| {
-                it.credentials.is_some() || !secret_settings::for_statements(it).is_empty()
+                it.tls_secret().is_some()
+                    || it.credentials.is_some()
+                    || !secret_settings::for_statements(it).is_empty()
             }),
             Self::IssuesCertificates => {
                 stack.clusters.values().any(|it| certificates::key(stack, it).is_some())
@@ -178,12 +181,15 @@ impl RuleCondition {
             Self::UsesPortForward => "clusters without `connect.url`",
             Self::Repairs => "IoTDB with `durability = \"async\"`",
             Self::ReadsSecrets => {
-                "clusters with `credentials`, or with a cluster-wide setting from a Secret"
+                "clusters with `credentials` or `tls.secret`, or with a cluster-wide setting from a Secret"
             }
             Self::IssuesCertificates => {
                 let issues = |it: &EngineKind| driver(*it).info().insecure_key.is_some();
                 let engines = EngineKind::ALL.into_iter().filter(issues).map(EngineKind::title);
-                return format!("{} with certificates", engines.collect::<Vec<&str>>().join(", "));
+                return format!(
+                    "{} with certificates, or clusters with `tls.generate`",
+                    engines.collect::<Vec<&str>>().join(", ")
+                );
             }
             Self::RunsCommands => {
                 let runs = |it: &EngineKind| driver(*it).info().runs_commands;

@@ -273,6 +273,9 @@ fn change_pools(
         if shrinks {
             after.extend(waits::last_statements(plan, name));
         }
+        // No pod may start with the previous certificates.
+        let secrets = pool.dependencies.iter().filter(|it| it.kind == Kind::Secret);
+        after.extend(secrets.flat_map(after_reconcile));
         if !at_once {
             after.extend(earlier.chain(awaited).chain(changed).flat_map(|it| join_steps(name, it)));
             // Members cannot start without their Services, Secrets and volumes.

@@ -42,6 +42,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(login::warn_insecure),
     Check::Stack(login::warn),
     Check::Cluster(certificates::check),
+    Check::Cluster(databases::client_tls::check),
     Check::Stack(certificates::report_renewal),
     Check::Cluster(removals::check_retired_pools),
     Check::Stack(quorum::check_orphans),

@@ -202,6 +202,12 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     if let Some((_, policy)) = crate::desired::services::network_policy::object(stack, cluster) {
         page.line(1, &format!("network policy: {}", policy.summary));
     }
+    if let Some(secret) = cluster.tls_secret() {
+        page.line(1, &format!("TLS certificate: Secret `{secret}`"));
+    } else if cluster.tls.is_some() {
+        let names = cluster.tls_names().into_iter().map(|name| format!(", also for {name}"));
+        page.line(1, &format!("TLS certificate: generated{}", names.collect::<String>()));
+    }
     if cluster.is_insecure {
         page.line(1, "insecure mode (no TLS certificates)");
     }

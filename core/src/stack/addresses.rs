@@ -252,3 +252,8 @@ fn rename_keys<T: Clone>(
     }
     by_name
 }
+
+/// Returns the name of the Secret with a cluster's generated certificates, given the cluster's name before any rename.
+pub fn certificate_secret_name(cluster: &str) -> String {
+    format!("{}-certificates", object_name_for(cluster))
+}

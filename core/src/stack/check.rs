@@ -11,6 +11,7 @@ mod modules;
 mod moved;
 mod names;
 mod settings;
+mod tls;
 mod users;
 mod volumes;
 
@@ -59,6 +60,7 @@ fn check_all(stack: &Stack, findings: &mut ErrorLog) {
     separate_volumes::check(stack, findings);
     members::check(stack, findings);
     settings::check(stack, findings);
+    tls::check(stack, findings);
     users::check(stack, findings);
     exposure::check(stack, findings);
     metrics::check(stack, findings);

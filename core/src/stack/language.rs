@@ -13,6 +13,7 @@ pub(super) mod pod;
 pub(super) mod pool;
 mod schema;
 pub(super) mod storage;
+pub(super) mod tls;
 mod topics;
 
 pub use aliases::{ALIASES, find_by_alias};

@@ -2,6 +2,8 @@
 
 pub(super) mod network;
 
+mod tls;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +17,8 @@ use crate::names::{self, NameIndex, ResourceNames};
 use crate::stack::addresses::RenameMap;
 use crate::stack::moves::ResourceMove;
 use crate::stack::quantity::Quantity;
+
+pub use tls::TlsSource;
 
 /// The clusters and storage tiers of one TOML file, managed as a unit.
 #[derive(Clone, Debug, PartialEq)]
@@ -230,6 +234,8 @@ pub struct Cluster {
     pub migration_speed: Option<Quantity>,
     /// True if the stack turns off TLS certificates for a database engine that normally uses them.
     pub is_insecure: bool,
+    /// The stack's `tls`, or `None` for the engine's default.
+    pub tls: Option<TlsSource>,
     /// The point at which the database acknowledges a write. If `None`, a new cluster is synchronous and an existing
     /// cluster keeps its mode.
     pub durability: Option<Durability>,

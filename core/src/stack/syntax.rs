@@ -14,6 +14,7 @@ mod settings;
 pub mod requires;
 mod hints;
 mod storage;
+mod tls;
 pub(super) mod parse_errors;
 
 use std::borrow::Cow;

@@ -16,6 +16,24 @@ pub trait EngineSettings {
         Ok(())
     }
 
+    /// Checks that a release can serve TLS to its clients.
+    ///
+    /// # Errors
+    /// The reason, and the alternative.
+    fn check_tls(&self, _version: &str) -> Result<(), super::Unsupported> {
+        Ok(())
+    }
+
+    /// The settings that a stack must not set together with `tls`.
+    fn settings_managed_by_tls(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    /// Whether a setting configures TLS in an edition other than the vendor's open-source image.
+    fn is_unsupported_tls_setting(&self, _setting: &str) -> bool {
+        false
+    }
+
     fn setting_variable(&self, setting: &str) -> String {
         setting.to_owned()
     }

@@ -1,7 +1,8 @@
 //! Validation of IoTDB settings, including the immutable ones and those that tsinfra manages.
 
-use crate::engine::EngineSettings;
+use crate::engine::{EngineSettings, Unsupported};
 use crate::iotdb::Iotdb;
+use crate::iotdb::workload::tls;
 
 /// The names of the settings that 2.0.1-beta reads (`IoTDBDescriptor`, `ConfigNodeDescriptor`, `CommonDescriptor` and
 /// `TSFileDescriptor` in the jars on Maven Central).
@@ -15,6 +16,14 @@ impl EngineSettings for Iotdb {
     fn check_setting_value(&self, setting: &str, value: &str) -> Result<(), String> {
         check_rpc_address(setting, value)?;
         check_persistent_dir(setting, value)
+    }
+
+    fn check_tls(&self, version: &str) -> Result<(), Unsupported> {
+        tls::check_release(version)
+    }
+
+    fn settings_managed_by_tls(&self) -> &'static [&'static str] {
+        &tls::CONFLICTING
     }
 }
 
@@ -155,7 +164,7 @@ pub const RESERVED: &[(&str, &str)] = &[
     ("dn_seed_config_node", SEED_HINT),
     ("enable_rest_service", REST_HINT),
     ("rest_service_port", REST_HINT),
-    ("enable_https", REST_HINT),
+    ("enable_https", "set `tls` in [cluster.X] instead"),
     ("IOTDB_JMX_OPTS", MEMORY_HINT),
     ("CONFIGNODE_JMX_OPTS", MEMORY_HINT),
     ("MEMORY_SIZE", MEMORY_HINT),

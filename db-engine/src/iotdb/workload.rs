@@ -20,6 +20,7 @@
 //!   mounts `/iotdb/ext` in the same way.
 
 mod start;
+pub(super) mod tls;
 
 use std::collections::BTreeMap;
 
@@ -77,6 +78,11 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         Some(mode) => Iotdb.durability(&|_| Some(mode)) == Durability::Async,
         None => cluster.durability == Some(Durability::Async),
     };
+    let serves_tls = cluster.serves_tls && pool.role != Role::Control;
+    let ready = |failures| match serves_tls {
+        true => tls::probe(tcp(kind.readiness_port, 5, failures), kind.readiness_port),
+        false => tcp(kind.readiness_port, 5, failures),
+    };
     let records_stops = pool.role.stores_data() && is_async;
     Workload {
         title: kind.title,
@@ -90,20 +96,21 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
             pool.role,
             kind.argument,
             records_stops,
+            serves_tls,
         ),
         env: env(&kind, memory, cluster, pool),
         ports: kind.ports.to_vec(),
         // 30 minutes: a DataNode replays its write-ahead log and recovers interrupted compactions before it accepts
         // clients. Killing it only restarts that work.
-        startup: tcp(kind.readiness_port, 5, 360),
+        startup: ready(360),
         // Do not probe HTTP /ping. By 2.0.10, the REST service is a plug-in in a separate zip
         // (`distribution/src/assembly/external-service-impl.xml` at 22d73425). An image built from the all-in-one zip
         // may lack it and still serve clients.
-        readiness: tcp(kind.readiness_port, 5, 3),
+        readiness: ready(3),
         liveness: tcp(kind.liveness_port, 10, 6),
         persistent_dirs: persistent_dirs(pool),
         scratch_dirs: vec![("conf", "/iotdb/conf"), ("logs", "/iotdb/logs"), ("tmp", "/tmp")],
-        certificates: None,
+        certificates: serves_tls.then_some(tls::DIRECTORY),
         init_container: Some(prepare(&kind, memory, records_stops)),
         // The start script execs the JVM, which receives the signal directly.
         pre_stop: None,
@@ -213,6 +220,9 @@ fn env(
         *address = pod_address(pool);
     }
     all.extend(identity(cluster, pool).into_iter().map(|(name, value)| (name.to_owned(), value)));
+    if cluster.serves_tls && pool.role != Role::Control {
+        all.extend(tls::SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    }
     all.insert(kind.jvm_options.to_owned(), memory.jvm_options());
     if pool.role == Role::Compute {
         all.insert(compute::STATUS_VARIABLE.to_owned(), compute::READ_ONLY.to_owned());

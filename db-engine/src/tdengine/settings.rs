@@ -3,16 +3,38 @@
 //! taosd reads each setting from an environment variable that is derived from its name (`source/util/src/tenv.c` of
 //! taosdata/TDengine at f06cf229; observed on 3.3.7.5). It silently ignores unknown names.
 
-use crate::engine::EngineSettings;
+use crate::engine::{EngineSettings, Unsupported};
 use crate::tdengine::{Tdengine, globals, releases};
 
 /// The setting names that `SHOW DNODE 1 VARIABLES` lists in 3.3.7.5, plus their former `s3…` names (taosdata/TDengine,
 /// `docs/en/14-reference/01-components/01-taosd.md`).
 pub const KNOWN: &str = include_str!("settings.txt");
 
+/// taosAdapter's sample configuration marks `[ssl]` as an enterprise feature, and its open-source `main.go` serves only HTTP.
+const NO_TLS: &str = "the open-source TDengine and its taosAdapter have no TLS";
+const USE_GATEWAY: &str =
+    "To encrypt client traffic, terminate TLS in a gateway in front of port 6041";
+
 impl EngineSettings for Tdengine {
     fn check_setting_name(&self, setting: &str) -> Result<(), String> {
-        check_setting_name(setting)
+        check_setting_name(setting).map_err(|rule| match self.is_unsupported_tls_setting(setting) {
+            true => format!("remove this setting: {NO_TLS}. {USE_GATEWAY}"),
+            false => rule,
+        })
+    }
+
+    fn check_tls(&self, _version: &str) -> Result<(), Unsupported> {
+        Err(Unsupported::new(NO_TLS, format!("remove `tls`. {USE_GATEWAY}")))
+    }
+
+    /// Matches taosAdapter's `ssl.*`, which `adapterSslEnable` would reach as `TAOS_ADAPTER_SSL_ENABLE`, and taosd's `enableTLS`
+    /// and `tls*Path`.
+    fn is_unsupported_tls_setting(&self, setting: &str) -> bool {
+        let name = setting.to_ascii_lowercase().replace(['.', '_', '-'], "");
+        let name = ["taos", "adapter", "enable"]
+            .iter()
+            .fold(name.as_str(), |name, prefix| name.strip_prefix(prefix).unwrap_or(name));
+        name.starts_with("ssl") || name.starts_with("tls")
     }
 
     fn check_setting_value(&self, setting: &str, value: &str) -> Result<(), String> {

@@ -25,6 +25,7 @@ pub(crate) fn cluster() -> ClusterSpec {
         seed_host: "control-0.plant-control.iot.svc.cluster.local".to_owned(),
         split_for: Vec::new(),
         is_insecure: false,
+        serves_tls: false,
         durability: None,
     }
 }

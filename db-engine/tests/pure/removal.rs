@@ -24,6 +24,7 @@ pub(crate) fn spec() -> ClusterSpec {
         seed_host: "cn-0".to_owned(),
         split_for: Vec::new(),
         is_insecure: false,
+        serves_tls: false,
         durability: None,
     }
 }

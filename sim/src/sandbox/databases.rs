@@ -193,6 +193,8 @@ fn query_topology(
     let no_response =
         || Outage::timeout(format!("{} does not respond on port {}", key.name, scope.port));
     let (name, address) = member_address(key, pod).ok_or_else(no_response)?;
+    super::certificates::handshake(cluster, scope, pod)
+        .map_err(|why| format!("{}: {why}", key.name))?;
     let is_password_set = cluster.databases.get(&name).is_some_and(|sim| sim.password().is_some());
     if is_password_set && scope.credentials.is_none() {
         return Err(format!("{} rejected the default password", key.name).into());

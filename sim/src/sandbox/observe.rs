@@ -40,7 +40,10 @@ pub(super) fn observe(
     if observed.of_kind(Kind::Secret).next().is_some() {
         let now = cluster.timestamp().parse().unwrap_or(Timestamp::UNIX_EPOCH);
         observed.expiring = certificates::due_for_renewal(&observed.objects, now);
+        observed.expired = certificates::served::expired_pods(&observed.objects, now);
     }
+    let supplied = |key: &ObjectKey| (key.clone(), Ok(super::certificates::supplied(cluster, key)));
+    observed.supplied_certificates = scope.tls_secrets.iter().map(supplied).collect();
     if let Some(namespace) = &scope.events_in {
         observed.events = events(cluster, namespace);
     }

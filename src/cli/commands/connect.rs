@@ -56,7 +56,7 @@ pub(crate) struct ConnectOptions {
     /// Local port for SQL, or for the Admin UI with --ui [default: the database's port, or any free port]
     #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
-    /// Save the client certificates for user `root` to this directory, if the cluster uses certificates
+    /// Save the CA certificate, and for KaiwuDB the client certificate of user `root`, to this directory
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub(crate) certs: Option<PathBuf>,
 }
@@ -82,7 +82,7 @@ pub(crate) fn run(
     let (requested_name, usage_hint) = (options.cluster.as_deref(), "after the stack file");
     let cluster = select_cluster::cluster(stack, requested_name, usage_hint)?;
     let forwards = ports_to_forward(stack, cluster, options)?;
-    if options.certs.is_some() && certificates::key(stack, cluster).is_none() {
+    if options.certs.is_some() && certificates::mount::mounted_key(stack, cluster).is_none() {
         return Err(CommandError::new(
             format!("{} does not use client certificates", stack.cluster_address(&cluster.name)),
             "remove --certs",
@@ -103,7 +103,7 @@ pub(crate) fn run(
             Err(read_error) => (names::with_initial_names(stack), Some(read_error)),
         };
         let cluster = select_cluster::cluster(&stack, requested_name, usage_hint)?;
-        let secret = certificates::key(&stack, cluster);
+        let secret = certificates::mount::mounted_key(&stack, cluster);
         let pods = ListRequest {
             kind: Kind::Pod,
             namespace: Some(stack.namespace.clone()),
@@ -120,7 +120,8 @@ pub(crate) fn run(
             ));
         }
         if let Some((secret, directory)) = secret.as_ref().zip(options.certs.as_deref()) {
-            client_files::write(live, secret, directory).await?;
+            client_files::write(live, secret, certificates::mount::is_mutual(cluster), directory)
+                .await?;
         }
         let mut ports = Vec::new();
         for forward in &forwards {

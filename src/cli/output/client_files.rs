@@ -5,19 +5,21 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-use crate::certificates::CLIENT_FILES;
+use crate::certificates::{CA_FILE, CLIENT_FILES};
 use crate::cli::exit::CommandError;
 use crate::k8s::object::ObjectKey;
 use crate::live::LiveWorld;
 use crate::wording::with_causes;
 
-/// Writes the root user's certificate files to a directory, readable only by their owner.
+/// Writes the CA certificate, and for mutual TLS the root user's certificate and key, to a directory, readable only by their owner.
 pub(crate) async fn write(
     live: &LiveWorld,
     secret: &ObjectKey,
+    is_mutual: bool,
     directory: &Path,
 ) -> Result<(), CommandError> {
-    let files = live.read_secret_files(secret, &CLIENT_FILES).await?;
+    let names: &[&str] = if is_mutual { &CLIENT_FILES } else { &[CA_FILE] };
+    let files = live.read_secret_files(secret, names).await?;
     let write_files = || -> io::Result<()> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         files.iter().try_for_each(|(name, text)| replace(&directory.join(name), text))

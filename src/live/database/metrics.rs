@@ -21,7 +21,8 @@ pub(crate) async fn read_streams(
         return Ok(Streams::new());
     };
     let scope = DatabaseScope { port, ..database.clone() };
-    let pod = Transport::Pod { name: name.to_owned(), uid: uid.to_owned() };
+    // The metrics port never uses TLS.
+    let pod = Transport::Pod { name: name.to_owned(), uid: uid.to_owned(), served: None };
     let read = async {
         let mut channel = pod.open(api, &scope).await.map_err(QueryError::into_message)?;
         let mut http = HttpConnection::connect(channel.next_stream().await?).await?;

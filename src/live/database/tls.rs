@@ -1,27 +1,35 @@
 //! Mutual TLS to members. tsinfra presents the root user's certificate, and trusts only the cluster's own CA.
 
+pub(super) mod secret;
+pub(super) mod server;
+pub(super) mod url;
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
 
+use db_engine::drivers::driver;
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 
-use super::secret::{self, decode_key};
+use super::secret::{decode_key, read};
 use super::stream::MemberTls;
 use crate::certificates::CLIENT_FILES;
 use crate::live::client::request::ApiClient;
 use crate::observed::DatabaseScope;
 
 impl MemberTls {
-    /// Loads the TLS configuration from a database cluster's Secret. Returns `None` if the cluster does not use certificates.
+    /// Loads the TLS configuration from a database cluster's Secret. Returns `None` if the cluster does not use mutual TLS.
     pub(super) async fn for_cluster(
         api: &ApiClient,
         scope: &DatabaseScope,
     ) -> Result<Option<Self>, String> {
-        let Some(name) = &scope.certificates else { return Ok(None) };
-        let (address, secret) = secret::read(api, scope, (name, "certificates")).await?;
+        let is_mutual = driver(scope.engine).info().insecure_key.is_some();
+        let Some(name) = scope.certificates.as_ref().filter(|_| is_mutual) else { return Ok(None) };
+        let (address, secret) = read(api, scope, (name, "certificates")).await?;
         let config = config(&secret).map_err(|why| format!("{address} {why}"))?;
         Ok(Some(Self(Arc::new(config))))
     }

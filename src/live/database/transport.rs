@@ -11,6 +11,9 @@ use tower_service::Service as _;
 use super::query_error::QueryError;
 use super::request_log::MemberLog;
 use super::stream::{ByteStream, MemberStream, MemberTls, Origin, PortForwards};
+use super::tls::server::{LOCALHOST, MemberVerifier};
+use super::tls::url::{self, TlsUrl};
+use crate::certificates::served::ServedCertificate;
 use crate::k8s::object::{Kind, with_prefix};
 use crate::live::client::request::ApiClient;
 use crate::live::exec;
@@ -22,10 +25,12 @@ use crate::world::ReadError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Transport {
-    /// A port-forward to the named pod.
-    Pod { name: String, uid: String },
+    /// A port-forward to the named pod, with TLS if the pod serves a certificate.
+    Pod { name: String, uid: String, served: Option<ServedCertificate> },
     /// A URL that may reach any member.
     Url(String),
+    /// A URL that reaches members that serve TLS.
+    TlsUrl(TlsUrl),
 }
 
 /// Access to one database pod or URL, with streams opened on demand. Dropping the channel closes its port-forwards.
@@ -56,20 +61,20 @@ pub(super) fn from_objects(scope: &DatabaseScope, objects: &Objects) -> Vec<Tran
     routes_to(scope, pods.filter(|pod| pod.has_labels(&scope.labels)).map(|pod| &*pod.value))
 }
 
-/// Returns the pods that can be queried, ordered by name. If there are any and the stack sets a URL, returns only the URL.
+/// Returns the pods that can be queried, ordered by name. If there are any and the stack sets a URL, returns the routes for the URL.
 fn routes_to<'a>(scope: &DatabaseScope, pods: impl Iterator<Item = &'a Value>) -> Vec<Transport> {
     let responds_before_ready = driver(scope.engine).info().responds_before_ready;
     let is_up = |pod: &Value| is_ready(pod) || responds_before_ready && !is_terminating(pod);
     let transport = |pod: &Value| {
         let name = pod["metadata"]["name"].as_str()?.to_owned();
         let uid = pod["metadata"]["uid"].as_str().unwrap_or(&name).to_owned();
-        Some(Transport::Pod { name, uid })
+        Some(Transport::Pod { name, uid, served: ServedCertificate::of(pod) })
     };
     let pods = pods.filter(|pod| is_up(pod) && scope.has_query_port(pod));
     let mut pods: Vec<Transport> = pods.filter_map(transport).collect();
     pods.sort_by(|one, other| one.name().cmp(other.name()));
     match &scope.url {
-        Some(url) if !pods.is_empty() => vec![Transport::Url(url.clone())],
+        Some(url) if !pods.is_empty() => url::routes(scope, url, pods),
         _ => pods,
     }
 }
@@ -78,7 +83,16 @@ impl Transport {
     /// Returns the pod name or URL, for messages.
     pub(super) fn name(&self) -> &str {
         match self {
-            Self::Pod { name, .. } | Self::Url(name) => name,
+            Self::Pod { name, .. } | Self::Url(name) | Self::TlsUrl(TlsUrl { url: name, .. }) => {
+                name
+            }
+        }
+    }
+
+    pub(super) fn served(&self) -> Option<&ServedCertificate> {
+        match self {
+            Self::Pod { served, .. } => served.as_ref(),
+            Self::Url(_) | Self::TlsUrl(_) => None,
         }
     }
 
@@ -86,7 +100,7 @@ impl Transport {
     pub(super) fn uid(&self) -> Option<&str> {
         match self {
             Self::Pod { uid, .. } => Some(uid),
-            Self::Url(_) => None,
+            Self::Url(_) | Self::TlsUrl(_) => None,
         }
     }
 
@@ -110,8 +124,13 @@ impl Transport {
         forwards: PortForwards,
     ) -> Result<MemberChannel<'a>, QueryError> {
         let (origin, address) = match self {
-            Self::Pod { name, .. } => (localhost_origin(), format!("http://{name}:{}", scope.port)),
-            Self::Url(url) => (origin(&parse_url(url)?), url.trim_end_matches('/').to_owned()),
+            Self::Pod { name, served, .. } => {
+                let scheme = if served.is_some() { "https" } else { "http" };
+                (localhost_origin(), format!("{scheme}://{name}:{}", scope.port))
+            }
+            Self::Url(url) | Self::TlsUrl(TlsUrl { url, .. }) => {
+                (origin(&parse_url(url)?), url.trim_end_matches('/').to_owned())
+            }
         };
         let log = MemberLog { trace: api.trace, address };
         let (tls, member) = (MemberTls::for_cluster(api, scope).await?, Some((self, api, scope)));
@@ -131,16 +150,30 @@ impl MemberChannel<'_> {
     }
 
     async fn open_stream(&mut self) -> Result<Box<dyn ByteStream>, QueryError> {
-        match self.member.ok_or_else(|| "the connection is already in use".to_owned())? {
-            (Transport::Pod { name, .. }, api, scope) => {
-                let mut forward = open_forward(api, (&scope.namespace, name), scope.port).await?;
-                let stream = forward.take_stream(scope.port);
-                let stream = stream.ok_or_else(|| "port forwarding failed".to_owned())?;
-                self.forwards.0.push((forward, scope.port));
-                Ok(Box::new(TokioIo::new(stream)))
-            }
-            (Transport::Url(url), ..) => Ok(connect_url(parse_url(url)?).await?),
+        let (stream, host) =
+            match self.member.ok_or_else(|| "the connection is already in use".to_owned())? {
+                (Transport::Pod { name, served, .. }, api, scope) => {
+                    let mut forward =
+                        open_forward(api, (&scope.namespace, name), scope.port).await?;
+                    let stream = forward.take_stream(scope.port);
+                    let stream = stream.ok_or_else(|| "port forwarding failed".to_owned())?;
+                    self.forwards.0.push((forward, scope.port));
+                    let stream = Box::new(TokioIo::new(stream));
+                    if served.is_none() {
+                        return Ok(stream);
+                    }
+                    MemberVerifier::load(api, scope, served, false)
+                        .await?
+                        .handshake(stream, LOCALHOST)
+                        .await?
+                }
+                (Transport::Url(url), ..) => return Ok(connect_url(parse_url(url)?).await?),
+                (Transport::TlsUrl(url), api, scope) => url.connect(api, scope).await?,
+            };
+        if let Some(host) = host {
+            self.origin.host = host;
         }
+        Ok(stream)
     }
 
     pub(super) async fn run(&self, command: &PodCommand) -> Result<CommandOutput, String> {

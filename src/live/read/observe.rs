@@ -82,6 +82,12 @@ impl Observer {
         let from_databases = self.databases(api, scope, &found).await;
         let mut observed =
             Observed { objects, is_cached, events, expiring, inventory, ..from_databases };
+        observed.expired = certificates::served::expired_pods(&observed.objects, Timestamp::now());
+        let supplied = scope.tls_secrets.iter().map(async |key| {
+            Ok((key.clone(), with_permit(&self.reads, database::read_supplied(api, key)).await?))
+        });
+        observed.supplied_certificates =
+            join_all(supplied).await.into_iter().collect::<Result<_, ReadError>>()?;
         if scope.nodes && !api.nodes_forbidden.load(Ordering::Relaxed) {
             observed.objects.extend(all_nodes(api).await);
         }

@@ -17,8 +17,8 @@ use rcgen::{
 };
 use serde_json::{Map, Value};
 
-use crate::certificates::{EXPIRY_KEY, expiry, issue, names};
-use crate::k8s::object::{Kind, ObjectKey};
+use crate::certificates::{ANNOTATION_SERVER_ONLY, EXPIRY_KEY, SERVER_FILES, expiry, issue, names};
+use crate::k8s::object::{Kind, ObjectKey, annotation};
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::world::ReadError;
 
@@ -86,7 +86,7 @@ fn ca_key(secret: &Value) -> Result<KeyPair, String> {
     key.ok_or_else(|| format!("`{CA_KEY}` in the Secret is not a valid private key"))
 }
 
-/// Issues the CA, node and client certificates, and returns them as the `data` of a Secret.
+/// Issues the CA certificate and the certificates that it signs, and returns them as the `data` of a Secret.
 fn issue_certificates(
     manifest: &Value,
     ca: Option<KeyPair>,
@@ -112,19 +112,28 @@ fn issue_certificates(
     };
     let (client, server) =
         (ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth);
-    let node_params = CertificateParams::new(names(manifest))?;
-    // Members connect to each other, so each is both a TLS server and a client.
-    let node = signed(node_params, NODE, &[server, client.clone()])?;
-    let root = signed(CertificateParams::default(), ROOT, &[client])?;
-    let files = [
+    let mut node_params = CertificateParams::new(names(manifest))?;
+    let mut files = vec![
         ("ca.crt".to_owned(), ca.pem()),
         (CA_KEY.to_owned(), ca.key().serialize_pem()),
-        (format!("{NODE}.crt"), node.0),
-        (format!("{NODE}.key"), node.1),
-        (format!("client.{ROOT}.crt"), root.0),
-        (format!("client.{ROOT}.key"), root.1),
         (EXPIRY_KEY.to_owned(), until.to_string()),
     ];
+    if annotation(manifest, ANNOTATION_SERVER_ONLY).is_some() {
+        // Python 3.13 and later reject a certificate without this extension.
+        node_params.use_authority_key_identifier_extension = true;
+        let (certificate, key) = signed(node_params, NODE, &[server])?;
+        files.extend(SERVER_FILES.map(str::to_owned).into_iter().zip([certificate, key]));
+    } else {
+        // Members connect to each other, so each is both a TLS server and a client.
+        let node = signed(node_params, NODE, &[server, client.clone()])?;
+        let root = signed(CertificateParams::default(), ROOT, &[client])?;
+        files.extend([
+            (format!("{NODE}.crt"), node.0),
+            (format!("{NODE}.key"), node.1),
+            (format!("client.{ROOT}.crt"), root.0),
+            (format!("client.{ROOT}.key"), root.1),
+        ]);
+    }
     let files = files.into_iter().map(|(name, text)| (name, STANDARD.encode(text).into()));
     Ok(files.collect::<Map<String, Value>>().into())
 }

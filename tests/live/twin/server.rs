@@ -36,11 +36,31 @@ pub(crate) fn serve(stream: &TcpStream, engine: EngineKind, shared: &Shared) {
     let Ok(ip) = stream.local_addr().map(|address| address.ip()) else { return };
     let _ = stream.set_read_timeout(Some(IDLE_TIMEOUT));
     match engine {
-        EngineKind::Iotdb => serve_http(stream, |request| iotdb_reply(request, ip, shared)),
+        EngineKind::Iotdb => serve_iotdb(stream, ip, shared),
         EngineKind::Tdengine => {
             serve_http(stream, |request| taos_adapter_reply(request, ip, shared))
         }
         EngineKind::Kaiwudb(_) => serve_kwbase(stream, ip, shared),
+    }
+}
+
+/// Serves HTTPS if the member has a certificate, and HTTP otherwise. A client with the other protocol is disconnected.
+fn serve_iotdb(stream: &TcpStream, ip: IpAddr, shared: &Shared) {
+    let mut first = [0];
+    // `serves` makes the twin catch up with the pods.
+    if !matches!(stream.peek(&mut first), Ok(1))
+        || first == [TLS_HANDSHAKE] && shared.serves(ip).is_none()
+    {
+        return;
+    }
+    if first == [TLS_HANDSHAKE] {
+        let http =
+            |inner: &TcpStream| serve_http(inner, |request| iotdb_reply(request, ip, shared));
+        drop(shared.certificates(ip).map(|secret| tls::serve(stream, &secret, http)));
+    } else {
+        serve_http(stream, |request| {
+            iotdb_reply(request, ip, shared).filter(|_| shared.certificates(ip).is_none())
+        });
     }
 }
 

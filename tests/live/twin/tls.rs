@@ -1,4 +1,4 @@
-//! The twin's mutual TLS, with the certificates of a member's pod. A client must present a certificate from the same CA.
+//! The twin's TLS, with the certificates of a member's pod. For KaiwuDB, a client must present a certificate from the same CA.
 
 use std::error::Error;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -44,6 +44,13 @@ pub(super) fn serve(
 
 fn config(secret: &Value) -> Result<ServerConfig, Box<dyn Error>> {
     let file = |name: &str| STANDARD.decode(secret[name].as_str().unwrap_or_default());
+    if secret["tls.crt"].is_string() {
+        let own =
+            CertificateDer::pem_slice_iter(&file("tls.crt")?).collect::<Result<Vec<_>, _>>()?;
+        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+        let config = config.with_safe_default_protocol_versions()?.with_no_client_auth();
+        return Ok(config.with_single_cert(own, PrivateKeyDer::from_pem_slice(&file("tls.key")?)?)?);
+    }
     let mut trusted = RootCertStore::empty();
     trusted.add(CertificateDer::from_pem_slice(&file("ca.crt")?)?)?;
     let provider = Arc::new(default_provider());

@@ -1,5 +1,6 @@
 //! Facts that the databases report: identity, versions, regions and replication.
 
+pub mod certificates;
 pub mod database;
 pub mod locations;
 pub mod versions;

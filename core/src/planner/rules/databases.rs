@@ -3,6 +3,7 @@
 pub mod secret_settings;
 pub mod login;
 pub mod certificates;
+pub mod client_tls;
 pub mod versions;
 pub mod colocation;
 pub mod database_identity;

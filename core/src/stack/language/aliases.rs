@@ -29,7 +29,7 @@ pub const ALIASES: [(&str, &[&str]); 22] = [
     ("tdengine.settings", &["timezone", "tz"]),
     ("kaiwudb.settings", &["timezone", "tz"]),
     ("pod.node_selector", &["affinity", "nodeaffinity"]),
-    ("kaiwudb.insecure", &["tls", "ssl"]),
+    ("cluster.tls", &["ssl", "https", "certificate", "certmanager"]),
 ];
 
 pub fn find_by_alias(entries: &[KeyEntry], word: &str) -> Vec<KeyEntry> {

@@ -18,6 +18,7 @@ pub(in crate::stack) fn cluster() -> Vec<Key> {
     let engine_tables = EngineKind::ALL.map(engine::table);
     COMMON_KEYS
         .into_iter()
+        .chain([super::tls::TLS])
         .chain(engine_tables)
         .chain([engine::DATABASES])
         .chain(NESTED_TABLES)

@@ -191,9 +191,9 @@ pub static TOPICS: [Topic; 24] = [
     Topic {
         title: "TLS",
         terms: &["ssl", "encryption"],
-        description: "tsinfra issues certificates for KaiwuDB. tsinfra does not set up TLS for IoTDB or TDengine, so their \
-             traffic is not encrypted.",
-        page: "production-checklist.md",
+        description: "tsinfra issues certificates for KaiwuDB. For IoTDB, set `tls = { generate = true }` or `tls = { secret = \
+             \"NAME\" }`. The open-source TDengine has no TLS, so terminate TLS in a gateway.",
+        page: "tls.md",
     },
     Topic {
         title: "monitoring",

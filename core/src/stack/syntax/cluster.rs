@@ -93,6 +93,7 @@ pub(super) fn read(name: String, value: &Value<'_>, findings: &mut ErrorLog) -> 
         cluster.credentials = read_secret(&value, findings);
     }
     cluster.url = read_url(&table, findings);
+    cluster.tls = super::tls::read(&table, &cluster, findings);
     let pod_options = table.get("pod", findings).map(|value| pod::read(&value, findings));
     let pod_options = pod_options.unwrap_or_default();
     if let Some(pools) = table.get("pool", findings) {
@@ -123,6 +124,7 @@ fn placeholder(name: String) -> Cluster {
         url: None,
         migration_speed: None,
         is_insecure: false,
+        tls: None,
         durability: None,
         spread: None,
         schema_replication: 1,

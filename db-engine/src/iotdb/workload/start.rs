@@ -42,6 +42,7 @@ pub(super) fn command(
     role: Role,
     argument: &str,
     records_stops: bool,
+    serves_tls: bool,
 ) -> Vec<String> {
     // Older releases have several configuration files, whose keys the vendor's script finds in place.
     let settings = release.has_single_config_file.then_some(WRITE_SETTINGS);
@@ -51,7 +52,9 @@ pub(super) fn command(
     } else {
         format!("exec {ENTRYPOINT} {argument}")
     };
-    let parts: Vec<&str> = settings.into_iter().chain(status).chain([run.as_str()]).collect();
+    let key_store = serves_tls.then_some(super::tls::BUILD_KEY_STORE);
+    let parts: Vec<&str> =
+        key_store.into_iter().chain(settings).chain(status).chain([run.as_str()]).collect();
     let script = parts.join("\n");
     let program = match parts.len() == 1 && !records_stops {
         true => vec![ENTRYPOINT, argument],

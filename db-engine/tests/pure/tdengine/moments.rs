@@ -28,6 +28,7 @@ pub(crate) fn spec() -> ClusterSpec {
         seed_host: td(0),
         split_for: Vec::new(),
         is_insecure: false,
+        serves_tls: false,
         durability: None,
     }
 }

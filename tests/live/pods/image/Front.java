@@ -4,10 +4,14 @@
 // `REMOVE CONFIGNODE` become the calls that the tools of 2.0.1-beta make and that later releases make of
 // the statement. `MIGRATE REGION` is passed on in the tree dialect, which alone takes it in 2.0.1-beta; later each
 // dialect moves the regions of its own databases. `/replicas` lists the rows in this DataNode's files, for the tests.
-// Everything else goes to the service as it is and comes back as it is.
+// Everything else goes to the service as it is and comes back as it is. With `enable_https`, both connections use
+// TLS with the service's key store.
 
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
+import com.sun.net.httpserver.HttpsConfigurator;
+import com.sun.net.httpserver.HttpsServer;
+import java.io.File;
 import java.io.IOException;
 import java.io.InputStream;
 import java.net.HttpURLConnection;
@@ -15,11 +19,17 @@ import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.net.URL;
 import java.nio.charset.StandardCharsets;
+import java.security.GeneralSecurityException;
+import java.security.KeyStore;
 import java.util.List;
 import java.util.concurrent.Executors;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
+import javax.net.ssl.HttpsURLConnection;
+import javax.net.ssl.KeyManagerFactory;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.TrustManagerFactory;
 import org.apache.iotdb.common.rpc.thrift.TConfigNodeLocation;
 import org.apache.iotdb.common.rpc.thrift.TDataNodeLocation;
 import org.apache.iotdb.common.rpc.thrift.TEndPoint;
@@ -27,6 +37,8 @@ import org.apache.iotdb.common.rpc.thrift.TSStatus;
 import org.apache.iotdb.confignode.rpc.thrift.IConfigNodeRPCService;
 import org.apache.iotdb.confignode.rpc.thrift.TDataNodeRemoveReq;
 import org.apache.iotdb.confignode.rpc.thrift.TShowClusterResp;
+import org.apache.iotdb.db.conf.rest.IoTDBRestServiceConfig;
+import org.apache.iotdb.db.conf.rest.IoTDBRestServiceDescriptor;
 import org.apache.iotdb.db.protocol.client.ConfigNodeClient;
 import org.apache.iotdb.db.protocol.client.ConfigNodeClientManager;
 import org.apache.iotdb.db.protocol.client.ConfigNodeInfo;
@@ -51,6 +63,8 @@ public final class Front {
 
   private final int port;
   private final int behind;
+  /** Null if the service uses plain HTTP. */
+  private volatile SSLContext tls;
 
   private Front(int port, int behind) {
     this.port = port;
@@ -73,7 +87,7 @@ public final class Front {
         while (!serviceIsOpen()) {
           Thread.sleep(200);
         }
-        HttpServer server = HttpServer.create(new InetSocketAddress(port), 0);
+        HttpServer server = listen();
         server.setExecutor(Executors.newCachedThreadPool());
         server.createContext("/", this::answer);
         server.start();
@@ -82,9 +96,31 @@ public final class Front {
         }
         server.stop(0);
       }
-    } catch (IOException | InterruptedException stopped) {
+    } catch (IOException | GeneralSecurityException | InterruptedException stopped) {
       System.err.println("the front has stopped: " + stopped);
     }
+  }
+
+  /** Opens the port with the service's protocol. The TLS context trusts only the service's own certificate. */
+  private HttpServer listen() throws IOException, GeneralSecurityException {
+    IoTDBRestServiceConfig config = IoTDBRestServiceDescriptor.getInstance().getConfig();
+    if (!config.isEnableHttps()) {
+      return HttpServer.create(new InetSocketAddress(port), 0);
+    }
+    char[] password = config.getKeyStorePwd().toCharArray();
+    KeyStore store = KeyStore.getInstance(new File(config.getKeyStorePath()), password);
+    KeyManagerFactory keys = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
+    keys.init(store, password);
+    TrustManagerFactory trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+    trust.init(store);
+    SSLContext context = SSLContext.getInstance("TLS");
+    context.init(keys.getKeyManagers(), trust.getTrustManagers(), null);
+    HttpsURLConnection.setDefaultSSLSocketFactory(context.getSocketFactory());
+    HttpsURLConnection.setDefaultHostnameVerifier((host, session) -> host.equals("127.0.0.1"));
+    tls = context;
+    HttpsServer server = HttpsServer.create(new InetSocketAddress(port), 0);
+    server.setHttpsConfigurator(new HttpsConfigurator(context));
+    return server;
   }
 
   private boolean serviceIsOpen() {
@@ -128,7 +164,7 @@ public final class Front {
   }
 
   private Answer ask(HttpExchange exchange, String path, byte[] body) throws IOException {
-    URL url = new URL("http", "127.0.0.1", behind, path);
+    URL url = new URL(tls == null ? "http" : "https", "127.0.0.1", behind, path);
     HttpURLConnection service = (HttpURLConnection) url.openConnection();
     service.setRequestMethod(exchange.getRequestMethod());
     for (String name : List.of("Authorization", "Content-Type", "Accept")) {

@@ -7,6 +7,7 @@ use db_engine::engine::Topology;
 use crate::k8s::views::StatefulSetView;
 use crate::names;
 use crate::observed::LiveObject;
+use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::objects::nodes::{self, PodNodeState};
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
@@ -68,7 +69,7 @@ pub fn incompatible_versions<'a>(
 
 /// Returns whether all members of a cluster must restart at once.
 pub fn needs_full_restart(input: &PlanInput<'_>, cluster: &str) -> bool {
-    incompatible_versions(input, cluster).is_some()
+    incompatible_versions(input, cluster).is_some() || is_down_after_expiry(input, cluster)
 }
 
 /// Returns the versions of the pods that an upgrade has not reached, if their image tags are versions.

@@ -8,6 +8,7 @@ use crate::desired::{DesiredCluster, DesiredPool};
 use crate::k8s::object::ObjectKey;
 use crate::names;
 use crate::observed::LiveObject;
+use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::membership::orphans;
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
@@ -43,8 +44,11 @@ pub fn members_to_restore(
 }
 
 /// True if no member is Ready in a pool or in the pools that share its quorum. A restart then causes no additional downtime, and
-/// may fix the members.
+/// may fix the members. The same holds if expired certificates have taken the database down.
 pub fn is_domain_down(input: &PlanInput<'_>, cluster: &DesiredCluster, pool: &DesiredPool) -> bool {
+    if is_down_after_expiry(input, &cluster.database.cluster) {
+        return true;
+    }
     if cluster.quorum_peers(pool).any(|peer| orphans::has_any(input, peer)) {
         return false;
     }

@@ -2,11 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
+
 use crate::certificates;
 use crate::desired::certificates as desired;
 use crate::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
+use crate::k8s::views::StatefulSetView;
 use crate::plan::ChangeOperation;
 use crate::plan::rule::Rule;
+use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
@@ -86,12 +90,45 @@ pub fn warn_deleted(input: &PlanInput<'_>, changes: &Changes) -> Findings {
 
 pub fn report_renewal(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
-    let is_desired = |key: &&ObjectKey| input.desired.objects.contains_key(key);
-    for (key, expiry) in input.observed.expiring.iter().filter(|(key, _)| is_desired(key)) {
-        found.note(format!(
-            "The certificates in {key} expire at {expiry}. This plan renews the certificates and performs a rolling \
-             restart."
-        ));
+    for cluster in &input.model.clusters {
+        let Some(key) = desired::key(input.stack, cluster.declared) else { continue };
+        if is_down_after_expiry(input, cluster.name) {
+            found.merge(refuse_upgrade(cluster));
+            found.note_for(cluster.sets(), format!(
+                "Warning: the members of {} have expired certificates, and the database does not respond. This plan restarts \
+                 all those members at once with new certificates. The downtime lasts until a majority has recovered.",
+                cluster.address
+            ));
+        } else if let Some(expiry) = input.observed.expiring.get(&key) {
+            let has_expired = ownership::pods_of_cluster(input, cluster.name)
+                .any(|(pod, _)| input.observed.expired.contains(pod));
+            let verb = if has_expired { "expired" } else { "expire" };
+            found.note(format!(
+                "The certificates in {key} {verb} at {expiry}. This plan renews the certificates and performs a rolling \
+                 restart."
+            ));
+        }
+    }
+    found
+}
+
+/// Refuses a change of the image tag during the renewal of expired certificates. The checks before an upgrade need a response from
+/// the database.
+fn refuse_upgrade(cluster: &ClusterModel<'_>) -> Findings {
+    fn tag(set: &Value) -> Option<&str> {
+        Some(StatefulSetView(set).template().main_container()?.image()?.rsplit_once(':')?.1)
+    }
+    let mut found = Findings::default();
+    if cluster
+        .pools
+        .iter()
+        .any(|pool| pool.live.is_some_and(|it| tag(&it.value) != tag(pool.manifest)))
+    {
+        let reason =
+            "cannot check the upgrade while expired certificates keep the database from responding";
+        let help =
+            "revert `version` and `image`, and apply to renew the certificates. Then upgrade";
+        found.block(&cluster.address, Rule::Upgrade, reason, help);
     }
     found
 }

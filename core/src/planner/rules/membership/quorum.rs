@@ -10,6 +10,7 @@ use crate::observed::LiveObject;
 use crate::plan::FieldChange;
 use crate::plan::remedy::MemberFix;
 use crate::plan::rule::Rule;
+use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::{members, orphans, quorum};
 use crate::planner::facts::objects::differences;
@@ -89,7 +90,7 @@ pub fn refuse_unsafe_restart(
     let mut down = quorum::not_ready(input, pool, live);
     if let Some(not_running) = quorum::not_running(desired, pool) {
         down.extend(not_running);
-    } else {
+    } else if !is_down_after_expiry(input, cluster) {
         found.note(format!(
             "The database of cluster `{}` did not report which members are running. Each restart still waits until the \
              previous member is ready.",

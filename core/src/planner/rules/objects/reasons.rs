@@ -3,6 +3,8 @@
 use db_engine::cluster::VolumeContent;
 use serde_json::Value;
 
+use crate::certificates::served::ANNOTATION_EXTRA_NAMES;
+use crate::desired::certificates::extra_names;
 use crate::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, ANNOTATION_NAMES, ANNOTATION_RENEWED, ANNOTATION_SPREAD, Kind,
     LABEL_CLUSTER, LABEL_POOL, LABEL_ZONE, ObjectKey, tier_address_annotation,
@@ -40,7 +42,11 @@ const TOPICS: [(&str, &str); 19] = [
 ];
 
 /// The fields that no stack key controls, and why tsinfra sets them.
-const SET_BY_TSINFRA: [(&str, &str); 5] = [
+const SET_BY_TSINFRA: [(&str, &str); 6] = [
+    (
+        ".spec.template.metadata.annotations[\"tsinfra.dev/tls-",
+        "members must restart to load a changed TLS certificate or configuration",
+    ),
     (
         ".metadata.annotations[\"tsinfra.dev/template-revision\"]",
         "this tsinfra version uses a newer pod template",
@@ -109,7 +115,11 @@ fn field_reason(
             Some(format!("the stack changes how cluster `{}` is exposed", cluster.name()))
         }
         Kind::Secret if field.path.contains(ANNOTATION_NAMES) => {
-            Some("the certificates must cover the names of the new members".to_owned())
+            let declared = stack.clusters.get(cluster?).and_then(extra_names);
+            Some(match declared.as_deref() == live.annotation(ANNOTATION_EXTRA_NAMES) {
+                true => "the certificates must cover the names of the new members".to_owned(),
+                false => "the stack changes `tls.names`".to_owned(),
+            })
         }
         Kind::Secret if field.path.contains(ANNOTATION_RENEWED) => {
             Some("its certificates are due for renewal".to_owned())

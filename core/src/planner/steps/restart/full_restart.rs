@@ -1,5 +1,5 @@
-//! Upgrades between versions that cannot communicate. All members restart at once, and the database is down until a majority has
-//! recovered.
+//! Upgrades between versions that cannot communicate, and the renewal of expired certificates. All members restart at once, and
+//! the database is down until a majority has recovered.
 
 use std::collections::BTreeSet;
 
@@ -8,6 +8,7 @@ use crate::k8s::object::ObjectKey;
 use crate::observed::{DatabaseView, LiveObject};
 use crate::plan::step::{Action, Expect, Risk, Step, StepId, Until};
 use crate::planner::draft::{PlanDraft, delete_id, update_id};
+use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::databases::versions::{self, ALL_POOLS};
 use crate::planner::input::PlanInput;
 use crate::planner::steps::teardown::remove::expect_same;
@@ -41,12 +42,15 @@ pub fn restart_all(
     {
         after = waits::wait_idle(input, plan, (name, ALL_POOLS), 0, after);
     }
+    let because = match is_down_after_expiry(input, name) {
+        true => "members with new certificates reject members with expired ones",
+        false => "members on the old and new versions cannot communicate",
+    };
     let mut restarted = BTreeSet::new();
     for (key, pod) in pods {
         let expects =
             vec![expect_same(key, pod), Expect::Present { object: pool.stateful_set.clone() }];
         let title = format!("restart {} {} together with all other members", pool.title, key.name);
-        let because = "members on the old and new versions cannot communicate";
         let (action, until) = recreate_pod(&pool.stateful_set, (key, pod));
         let step =
             Step::immediate(action, title, because, after.clone(), pool.ready_within_seconds);

@@ -7,6 +7,7 @@ use crate::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_POOL, ObjectKe
 use crate::observed::LiveObject;
 use crate::plan::step::{Step, StepId, StepName, Until};
 use crate::planner::draft::{PlanDraft, delete_id};
+use crate::planner::facts::databases::certificates;
 use crate::planner::facts::membership::members::{self, DOMAIN_CONTROL};
 use crate::planner::facts::membership::{durations, orphans, retired_pools};
 use crate::planner::facts::objects::ownership;
@@ -54,6 +55,12 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         Kind::PersistentVolumeClaim | Kind::ConfigMap => true,
         // A tier may refer to a class that the stack created for another tier, or for an earlier version of this tier.
         Kind::StorageClass => input.desired.foreign_classes.contains_key(&key.name),
+        // The next plan deletes the Secret, after the members have restarted without it.
+        Kind::Secret => input
+            .observed
+            .objects
+            .get(key)
+            .is_some_and(|it| certificates::is_served(input, (key, it))),
         _ => false,
     };
     let undeclared: Vec<(&ObjectKey, &LiveObject)> = ownership::owned(input)

@@ -1,0 +1,149 @@
+//! Parses a Secret in cert-manager's layout, and checks that members can serve its certificate and that tsinfra can verify it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use rustls::client::danger::ServerCertVerifier as _;
+use rustls::crypto::ring::default_provider;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::sign::CertifiedKey;
+use rustls::{Error, InconsistentKeys};
+use serde_json::Value;
+use webpki::{EndEntityCert, KeyUsage};
+
+use crate::certificates::served::fingerprint;
+use crate::certificates::{CA_FILE, SERVER_FILES};
+use crate::k8s::object::ObjectKey;
+use crate::live::client::request::{ApiClient, request_attributes};
+use crate::live::client::trust::KubeconfigVerifier;
+use crate::live::database::secret::decode_key;
+use crate::observed::SuppliedCertificate;
+use crate::world::ReadError;
+
+/// The public parts of a Secret. Errors are worded to follow the Secret's name, as in "has no key".
+#[derive(Debug)]
+pub(super) struct ServerSecret {
+    /// The server certificate, and then its intermediate CAs. Never empty.
+    chain: Vec<CertificateDer<'static>>,
+    verifier: KubeconfigVerifier,
+    /// The name that a member's certificate must be valid for. A port-forward has no host name of its own.
+    pub(super) name: ServerName<'static>,
+}
+
+impl ServerSecret {
+    /// Parses a Secret. Without `ca.crt`, which ACME issuers omit, the system's CA certificates are trusted.
+    pub(super) fn parse(secret: &Value) -> Result<Self, String> {
+        let [file, _] = SERVER_FILES;
+        let chain = certificates(secret, file)?;
+        let name = chain.first().and_then(dns_name).and_then(|it| ServerName::try_from(it).ok());
+        let name = name.ok_or_else(|| {
+            format!(
+                "has a certificate in `{file}` without a DNS name in its subject alternative names"
+            )
+        })?;
+        let verifier = match secret["data"][CA_FILE].as_str().unwrap_or_default() {
+            "" => system_verifier(),
+            _ => verifier(certificates(secret, CA_FILE)?),
+        };
+        let verifier = verifier.ok_or(format!("has no usable CA certificate in `{CA_FILE}`"))?;
+        Ok(Self { chain, verifier, name })
+    }
+
+    pub(super) fn has_certificate(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.chain.first().is_some_and(|own| own == certificate)
+    }
+
+    pub(super) fn verify(
+        &self,
+        (certificate, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        at: UnixTime,
+    ) -> Result<(), Error> {
+        self.verifier.verify_server_cert(certificate, intermediates, &self.name, &[], at).map(drop)
+    }
+}
+
+/// Reads a user's Secret. The inner error explains why members must not start with the Secret.
+pub(crate) async fn read_supplied(
+    api: &ApiClient,
+    key: &ObjectKey,
+) -> Result<Result<SuppliedCertificate, String>, ReadError> {
+    let attributes = request_attributes("get", key.kind, key.namespace.as_deref());
+    let found = api.find(key).await;
+    let found =
+        found.map_err(|error| error.to_read_error(format!("reading {key}"), &attributes))?;
+    let inspected = found.ok_or("does not exist".to_owned());
+    let inspected = inspected.and_then(|secret| inspect(&secret, UnixTime::now()));
+    Ok(inspected.map_err(|why| format!("{key} {why}")))
+}
+
+pub(super) fn inspect(secret: &Value, now: UnixTime) -> Result<SuppliedCertificate, String> {
+    let [file, key_file] = SERVER_FILES;
+    let parsed = ServerSecret::parse(secret)?;
+    let invalid = || format!("has no usable certificate in `{file}`");
+    let (certificate, intermediates) = parsed.chain.split_first().ok_or_else(invalid)?;
+    let (from, until) = validity(certificate).ok_or_else(invalid)?;
+    let time = |it: UnixTime| Timestamp::from_second(it.as_secs().try_into().ok()?).ok();
+    // "No expiry" is written as the last second of the year 9999, which is beyond `Timestamp::MAX`.
+    let (valid_from, expiry) =
+        (time(from).ok_or_else(invalid)?, time(until).unwrap_or(Timestamp::MAX));
+    if until < now {
+        return Err(format!("has a certificate that expired at {expiry}"));
+    }
+    let invalid_key = || format!("has no usable, unencrypted private key in `{key_file}`");
+    let key = PrivateKeyDer::from_pem_slice(&decode_key(secret, key_file)?);
+    let pair = CertifiedKey::from_der(
+        parsed.chain.clone(),
+        key.map_err(|_| invalid_key())?,
+        &default_provider(),
+    );
+    pair.map_err(|error| match error {
+        Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
+            format!("has a `{key_file}` that does not match `{file}`")
+        }
+        _ => invalid_key(),
+    })?;
+    parsed.verify((certificate, intermediates), now).map_err(|error| {
+        format!("has a certificate that does not verify against `{CA_FILE}`: {error}")
+    })?;
+    Ok(SuppliedCertificate { fingerprint: fingerprint(certificate), valid_from, expiry })
+}
+
+fn certificates(secret: &Value, file: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let all: Result<Vec<_>, _> =
+        CertificateDer::pem_slice_iter(&decode_key(secret, file)?).collect();
+    all.ok().filter(|it| !it.is_empty()).ok_or(format!("has no usable certificate in `{file}`"))
+}
+
+fn verifier(trusted: Vec<CertificateDer<'static>>) -> Option<KubeconfigVerifier> {
+    KubeconfigVerifier::new(trusted, &Arc::new(default_provider())).ok()
+}
+
+/// Returns a verifier that trusts the system's CA certificates, or `None` if the system has none.
+pub(super) fn system_verifier() -> Option<KubeconfigVerifier> {
+    verifier(rustls_native_certs::load_native_certs().certs)
+}
+
+/// Returns a host name that a certificate is valid for. `localhost` is the last choice, because a CA may sign it for anything.
+pub(super) fn dns_name(certificate: &CertificateDer<'_>) -> Option<String> {
+    let certificate = EndEntityCert::try_from(certificate).ok()?;
+    let name = certificate.valid_dns_names().min_by_key(|name| *name == "localhost")?;
+    Some(name.replacen('*', "member", 1))
+}
+
+/// Returns the start and end of a certificate's validity period. webpki reveals both only in its errors.
+pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<(UnixTime, UnixTime)> {
+    let certificate = EndEntityCert::try_from(certificate).ok()?;
+    let at = |seconds: u64| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+    let error = |time| {
+        certificate.verify_for_usage(&[], &[], &[], time, KeyUsage::server_auth(), None, None).err()
+    };
+    let Some(webpki::Error::CertExpired { not_after, .. }) = error(at(u64::MAX)) else {
+        return None;
+    };
+    match error(at(0)) {
+        Some(webpki::Error::CertNotValidYet { not_before, .. }) => Some((not_before, not_after)),
+        _ => Some((at(0), not_after)),
+    }
+}
