@@ -29,7 +29,7 @@ use serde_json::{Value, json};
 
 use crate::desired::storage::TierHosts;
 use crate::k8s::fields;
-use crate::k8s::object::{FIELD_MANAGER, Kind, ObjectKey};
+use crate::k8s::object::{Kind, ObjectKey};
 use crate::names::NameIndex;
 use crate::observed::{DatabaseScope, LiveObject, Memo, Observed};
 use crate::stack::{Cluster, Pool, Reclaim, Stack};
@@ -61,20 +61,34 @@ pub struct DesiredObject {
     pub summary: String,
     /// Whether the object exposes the database outside Kubernetes.
     pub exposes: bool,
+    /// True if the live object was restored from a backup, and the state shows that the manifest has not changed since the last
+    /// apply. No field was then dropped from the manifest.
+    is_restored_as_applied: bool,
     /// The cached paths of the fields that differ from the live object. The manifest must not change once they are cached.
     changed_fields: Memo<Vec<String>>,
 }
 
 impl DesiredObject {
     fn new(manifest: Value, summary: String) -> Self {
-        Self { manifest, summary, exposes: false, changed_fields: Memo::default() }
+        Self {
+            manifest,
+            summary,
+            exposes: false,
+            is_restored_as_applied: false,
+            changed_fields: Memo::default(),
+        }
     }
 
     /// Returns the paths of the fields in which the live object differs from the manifest.
     pub fn changed_fields(&self, live: &LiveObject) -> Vec<String> {
-        let owned = live.owned_by(FIELD_MANAGER);
-        self.changed_fields
-            .get_or_compute(live, || fields::changed_fields(&self.manifest, &live.value, owned))
+        self.changed_fields.get_or_compute(live, || {
+            let (manifest, value) = (&self.manifest, &live.value);
+            if self.is_restored_as_applied && fields::mismatched_fields(manifest, value).is_empty()
+            {
+                return Vec::new();
+            }
+            fields::changed_fields(manifest, value, &live.own_fields(manifest))
+        })
     }
 }
 
@@ -205,6 +219,12 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
             }
         }
         clusters.insert(cluster.name.clone(), desired_cluster(stack, observed, cluster));
+    }
+    for (key, object) in &mut objects {
+        let item = observed.inventory.as_ref().and_then(|state| state.items.get(key));
+        object.is_restored_as_applied =
+            observed.objects.get(key).is_some_and(|it| it.restorers().is_some())
+                && item.is_some_and(|item| item.is_last_applied(&object.manifest));
     }
     let names = stack.names.clone();
     let pods_to_move = BTreeSet::new();

@@ -41,6 +41,12 @@ pub struct Inventory {
     /// The Kubernetes object names of each pool that does not use tsinfra's default names.
     #[serde(default, skip_serializing_if = "NameIndex::is_conventional")]
     pub pools: NameIndex,
+    /// The released volumes that predate this state, as after a namespace deletion. Each is listed until its pool is created.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub stranded_volumes: BTreeSet<String>,
+    /// The names of the inputs that the last apply set. Their values may be confidential, and are never stored.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub inputs: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +63,9 @@ pub struct InventoryItem {
     /// True if the stack has stopped managing the object, even if the object still has the stack's labels.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub released: bool,
+    /// True if a PVC was re-created outside tsinfra, and an apply recorded its new UID before its member was replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recreated: bool,
 }
 
 impl InventoryItem {
@@ -135,6 +144,8 @@ impl Inventory {
             clusters: BTreeMap::new(),
             names: RenameMap::default(),
             pools: NameIndex::default(),
+            stranded_volumes: BTreeSet::new(),
+            inputs: BTreeSet::new(),
         }
     }
 
@@ -146,6 +157,7 @@ impl Inventory {
                     && self.clusters == other.clusters
                     && self.names == other.names
                     && self.pools == other.pools
+                    && self.inputs == other.inputs
             }
             None => self.items.is_empty(),
         }
@@ -284,6 +296,14 @@ pub enum InventoryError {
         "`{STATE_KEY}` belongs to stack `{stack}` in namespace `{namespace}`; restore the ConfigMap from a backup"
     )]
     WrongStack { stack: String, namespace: String },
+}
+
+impl InventoryError {
+    /// Returns the namespace that the state was copied from, if the state belongs to `stack` in a different namespace.
+    pub fn copied_from(&self, (namespace, stack): (&str, &str)) -> Option<String> {
+        let Self::WrongStack { stack: owner, namespace: first } = self else { return None };
+        (owner == stack && first != namespace).then(|| first.clone())
+    }
 }
 
 impl From<SealError> for InventoryError {

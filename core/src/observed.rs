@@ -9,6 +9,7 @@ pub mod shutdown;
 mod scope;
 mod version;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -27,6 +28,7 @@ pub use scope::{DatabaseScope, ListRequest, ReadScope};
 pub use version::ObjectVersion;
 
 use crate::inventory::{Inventory, apply_set_id};
+use crate::k8s::fields::restored;
 use crate::k8s::object;
 use crate::k8s::object::{
     ANNOTATION_MEMBER, Kind, LABEL_JOB, LABEL_PART_OF, LABEL_STACK, ObjectKey,
@@ -75,6 +77,9 @@ pub struct Observed {
     pub supplied_certificates: BTreeMap<ObjectKey, Result<SuppliedCertificate, String>>,
     /// The stack's state.
     pub inventory: Option<Inventory>,
+    /// The namespace that the state was copied from, if any. `inventory` is then `None`, and every plan is refused.
+    #[serde(skip)]
+    pub copied_from: Option<String>,
 }
 
 /// An object as stored by the API server.
@@ -135,6 +140,16 @@ impl LiveObject {
     /// Returns the fields that `manager` owns.
     pub fn owned_by(&self, manager: &str) -> &BTreeSet<String> {
         self.managers.get(manager).unwrap_or(&NO_FIELDS)
+    }
+
+    /// Returns the fields that applying `manifest` removes unless it sets them. Also correct after a restore from a backup.
+    pub fn own_fields(&self, manifest: &Value) -> Cow<'_, BTreeSet<String>> {
+        restored::owned(manifest, &self.value, &self.managers)
+    }
+
+    /// Returns the managers that hold tsinfra's fields, or `None` if the object was not restored from a backup.
+    pub fn restorers(&self) -> Option<BTreeSet<&str>> {
+        restored::restorers(&self.value, &self.managers)
     }
 
     /// Returns `metadata.uid`, or an empty string.
@@ -400,6 +415,13 @@ impl Observed {
             .into_iter()
             .flat_map(|prefix| object::with_prefix(&self.objects, prefix));
         named.filter(move |(key, _)| self.names().is_claim_of(key, set))
+    }
+
+    /// Returns the name of a PVC's volume if that volume is being deleted.
+    pub fn terminating_volume<'a>(&self, claim: &'a LiveObject) -> Option<&'a str> {
+        let name = claim.as_claim().volume_name()?;
+        let volume = self.objects.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name))?;
+        volume.is_terminating().then_some(name)
     }
 
     /// Returns the Warning events of an object, newest first. Excludes those of earlier objects with the same name.

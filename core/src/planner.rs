@@ -29,11 +29,13 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{certificates, database_identity, releases, replication};
 use crate::planner::rules::maintenance::stopped_clusters;
 use crate::planner::rules::membership::{capacity, down_members, memory, restarts, shape};
-use crate::planner::rules::objects::{admission, changes, consent, drift, renamed, warnings};
+use crate::planner::rules::objects::{
+    admission, changes, consent, copied, drift, forgotten_inputs, renamed, warnings,
+};
 use crate::planner::rules::storage::interrupted_destroy;
 use crate::planner::steps::databases::{repair_replicas, unblock_database};
 use crate::planner::steps::ownership::{adopt, forget};
-use crate::planner::steps::storage::{helper_job, label_claims};
+use crate::planner::steps::storage::{helper_job, label_claims, rebind};
 use crate::planner::steps::teardown::delete_objects;
 use crate::stack::{RequestedOperation, Stack};
 use crate::world::DryRunRequest;
@@ -64,7 +66,15 @@ pub fn plan(input: &PlanInput<'_>) -> Plan {
 /// Computes the full plan, then reduces it to the steps that `--target` and `--exclude` select.
 pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
     let mut draft = PlanDraft::new(input);
+    if draft.findings.merge_refused(copied::check(input)) {
+        return draft.finish(input, state::current(input));
+    }
     draft.findings.merge(shape::check_identity(input));
+    if input.purpose == PlanPurpose::Apply
+        && let Some(inventory) = rebind::steps(input, &mut draft, selection)
+    {
+        return draft.finish(input, inventory);
+    }
     match input.purpose {
         PlanPurpose::Apply if input.stack.requested.ignores_changes() => {
             return plan_repair(input, draft);
@@ -84,6 +94,7 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
             draft.findings.merge(restarts::note_pending(input, &draft));
             draft.findings.merge(memory::warn(input, &draft));
             draft.findings.merge(capacity::warn(input));
+            draft.findings.merge(forgotten_inputs::warn(input, &draft.changes));
             draft.findings.merge(releases::check(input, &draft.changes));
             for message in interference_warnings(input.stack, input.desired, input.observed) {
                 draft.findings.note(message);

@@ -80,6 +80,7 @@ pub fn read_with(
     let recovered = syntax::recover_syntax(&normalized, &mut findings);
     let (document, _) = DeTable::parse_recoverable(&recovered);
     let (mut entries, mut module_names) = (document.into_inner(), BTreeSet::new());
+    let input_names = modules::input_names(&context.inputs, &entries);
     let files;
     if modules::needs_expansion(&entries, &recovered) || !context.inputs.is_empty() {
         files = ModuleFiles::load(&recovered, context);
@@ -88,6 +89,7 @@ pub fn read_with(
     }
     let mut stack = syntax::read(&entries, &mut findings);
     stack.modules = module_names;
+    stack.inputs = input_names;
     check::check(&stack, &mut findings);
     let errors = findings.into_errors();
     if errors.is_empty() { Ok(stack) } else { Err(StackErrors::from_sources(sources, errors)) }

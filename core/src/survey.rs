@@ -323,8 +323,10 @@ async fn observe_and_dry_run_once(
     );
     let dry_runs = drafts.into_iter().map(|draft| {
         let consented = consents.contains(&draft.object.to_string());
+        let restorers = survey.observed.objects.get(&draft.object).and_then(|it| it.restorers());
         async move {
-            let previewed = dry_run(world, &draft, consented).await?;
+            let previewed =
+                dry_run(world, &draft, consented, restorers.unwrap_or_default()).await?;
             Ok::<_, ReadError>((draft, previewed))
         }
     });
@@ -337,6 +339,7 @@ async fn observe_and_dry_run_once(
         }
         previews.insert(draft.object, previewed);
     }
+    drop(responses);
     changed.sort_by(|(one, _), (other, _)| one.object.cmp(&other.object));
     Ok(DryRunSurvey { survey, previews, changed })
 }
@@ -346,11 +349,13 @@ async fn dry_run(
     world: &dyn World,
     draft: &DryRunRequest,
     consented: bool,
+    restorers: BTreeSet<&str>,
 ) -> Result<Previewed, ReadError> {
     let mut response = world.preview(draft).await?;
     let mut conflicts = Vec::new();
     if let Preview::Conflict(contested) = &response.preview {
         conflicts.clone_from(contested);
+        conflicts.retain(|(manager, _)| !restorers.contains(manager.as_str()));
         if field_managers::can_take_over(&conflicts, consented) {
             response = world.preview(&DryRunRequest { force: true, ..draft.clone() }).await?;
         }

@@ -405,6 +405,11 @@ impl World for Sandbox {
                     volume::reclaim_patch(key, live, (uid, claim), policy)
                 })
             }
+            Action::Reserve { volume: key, uid, claim } => {
+                api_server::requests::patch_with(cluster, key, |live| {
+                    volume::reserve_patch(key, live, uid, claim)
+                })
+            }
             Action::Purge { volume: key, uid, claim } if cluster.get(key).is_some() => {
                 api_server::requests::patch_with(cluster, key, |live| {
                     volume::purge_patch(key, live, uid, claim)

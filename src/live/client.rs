@@ -14,3 +14,4 @@ pub(crate) mod scripted;
 pub(crate) mod trace;
 pub(super) mod trust;
 pub(crate) mod warning;
+mod expired;

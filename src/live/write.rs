@@ -10,3 +10,4 @@ pub(crate) mod preview;
 pub(crate) mod inventory;
 pub(crate) mod swap;
 pub(crate) mod requests;
+mod restored;

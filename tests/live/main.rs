@@ -3,6 +3,7 @@
 //!
 //! The tests that need a control plane are reported as ignored without `--features live`.
 
+mod accidents;
 mod control_plane;
 mod audit_log;
 mod bed;

@@ -156,6 +156,8 @@ fn cluster_wide(printed: &str) -> String {
 
 /// The test stacks use their name as their namespace.
 pub(crate) fn namespace_of(stack: &str) -> ObjectKey {
-    let name = stack.lines().find_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'));
+    let value =
+        |key: &str| stack.lines().find_map(|line| line.strip_prefix(key)?.strip_suffix('"'));
+    let name = value("namespace = \"").or_else(|| value("name = \""));
     ObjectKey::cluster_scoped(Kind::Namespace, name.expect("a name"))
 }

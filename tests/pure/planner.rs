@@ -53,6 +53,8 @@ mod regressions;
 mod releases;
 mod replication;
 mod idle_controllers;
+mod deleted_namespace;
+mod restored;
 mod resumed;
 mod schema;
 mod selected;

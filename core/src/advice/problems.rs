@@ -100,6 +100,7 @@ fn cluster_problems(
     }
     // These have no immediate fix, so all other problems come first.
     found.extend(cluster.pools.iter().flat_map(|pool| claim_problems(pool, observed)));
+    found.extend(cluster.pools.iter().flat_map(|pool| volume_problems(pool, observed)));
     found
 }
 
@@ -119,6 +120,23 @@ fn claim_problems(pool: &DesiredPool, observed: &Observed) -> Vec<HealthProblem>
             claim.name, pod.name
         );
         HealthProblem { member: Some(pod), why, is_transient: false, is_explained_by_plan: true }
+    });
+    problems.collect()
+}
+
+/// Reports volumes that are being deleted while they are bound to a member's PVC.
+fn volume_problems(pool: &DesiredPool, observed: &Observed) -> Vec<HealthProblem> {
+    let claims = (0..pool.replicas()).flat_map(|ordinal| {
+        pool.claims_of(ordinal).map(move |claim| (names::pod(&pool.stateful_set, ordinal), claim))
+    });
+    let problems = claims.filter_map(|(pod, claim)| {
+        let volume = observed.terminating_volume(observed.objects.get(&claim)?)?;
+        let why = format!(
+            "Risk of data loss: PersistentVolume {volume} is being deleted while pod {} uses it. The volume remains \
+             only as long as PVC {} exists",
+            pod.name, claim.name
+        );
+        Some(HealthProblem { member: Some(pod), why, is_transient: false, is_explained_by_plan: true })
     });
     problems.collect()
 }

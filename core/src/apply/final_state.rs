@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::inventory::Inventory;
 use crate::k8s::fields;
-use crate::k8s::object::{FIELD_MANAGER, Kind, LABEL_STACK, ObjectKey};
+use crate::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use crate::observed::{ListRequest, Observed, ReadScope};
 use crate::plan::step::{Action, StepName};
 use crate::plan::{Plan, PlanPurpose};
@@ -168,7 +168,7 @@ fn mark_applied(
         else {
             continue;
         };
-        let owned = live.owned_by(FIELD_MANAGER);
+        let owned = &live.own_fields(manifest);
         if outcome.done.contains(id)
             || fields::changed_fields(manifest, &live.value, owned).is_empty()
         {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::Desired;
 use crate::k8s::fields;
 use crate::k8s::object::{
-    self, ANNOTATION_PENDING_RESTART, ANNOTATION_TEMPLATE_REVISION, FIELD_MANAGER, ObjectKey,
+    self, ANNOTATION_PENDING_RESTART, ANNOTATION_TEMPLATE_REVISION, ObjectKey,
 };
 use crate::k8s::views::PodView;
 use crate::observed::replication::variable;
@@ -68,8 +68,7 @@ fn pending_revisions<'a>(
     if is_current && pending.is_empty() {
         return pending;
     }
-    let changed_fields =
-        fields::changed_fields(manifest, &live.value, live.owned_by(FIELD_MANAGER));
+    let changed_fields = fields::changed_fields(manifest, &live.value, &live.own_fields(manifest));
     let changed: Vec<&str> =
         changed_fields.iter().filter_map(|it| it.strip_prefix(".spec.template")).collect();
     if changed.is_empty() {

@@ -12,8 +12,7 @@ use super::{
     seed, spread,
 };
 use crate::k8s::object::{
-    ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, FIELD_MANAGER, Kind, ObjectKey,
-    tier_address_annotation,
+    ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, Kind, ObjectKey, tier_address_annotation,
 };
 use crate::observed::Observed;
 use crate::stack::addresses::ResourceAddress;
@@ -38,7 +37,7 @@ pub fn object(
     // Kubernetes also stores the account in a second field, and restores `serviceAccountName` from it if that is
     // merely omitted.
     const ACCOUNT: &str = ".spec.template.spec.serviceAccountName";
-    let had_account = observed.objects.get(&key).map(|live| live.owned_by(FIELD_MANAGER));
+    let had_account = observed.objects.get(&key).map(|live| live.own_fields(&Value::Null));
     if had_account.is_some_and(|fields| fields.contains(ACCOUNT))
         && pool.pod.identity.service_account.is_none()
     {

@@ -7,6 +7,7 @@
 
 pub mod merge;
 pub mod path;
+pub mod restored;
 pub mod walk;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -181,8 +181,8 @@ kinds! {
     ]
     /// A member's PVC, created by the StatefulSet.
     PersistentVolumeClaim("v1", "persistentvolumeclaims", Members, Managed) {} [
-        Always.to("label, expand and delete the members' PVCs")
-            .read(&["list"]).apply(&["get", "watch", "patch", "delete"]),
+        Always.to("label, expand, rebind and delete the members' PVCs")
+            .read(&["list"]).apply(&["get", "watch", "create", "patch", "delete"]),
     ]
     /// A member's pod, created by the StatefulSet.
     Pod("v1", "pods", Members, Transient) { tracks_managers: false } [

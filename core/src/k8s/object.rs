@@ -63,6 +63,8 @@ pub const ANNOTATION_CONTAINER: &str = "tsinfra.dev/container";
 pub const ANNOTATION_DATABASE: &str = "tsinfra.dev/database-id";
 /// Annotation of a PVC: the ID that the database assigned to the PVC's member.
 pub const ANNOTATION_MEMBER: &str = "tsinfra.dev/member-id";
+/// On a PVC that tsinfra re-created for a released volume: the volume's name. The PVC has data, although it has no IDs yet.
+pub const ANNOTATION_REBOUND: &str = "tsinfra.dev/rebound-to";
 
 /// Label on the PVC of a permanently lost member that must be replaced. The value is `true`, and becomes `told-ID`
 /// after tsinfra has requested the forced removal of the member with that ID.

@@ -41,6 +41,7 @@ impl Step {
             Action::Update { .. }
             | Action::Hold { .. }
             | Action::SetReclaim { .. }
+            | Action::Reserve { .. }
             | Action::Relabel { .. }
             | Action::ResumeJob { .. }
             | Action::Expand { .. }

@@ -46,6 +46,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(certificates::report_renewal),
     Check::Cluster(removals::check_retired_pools),
     Check::Stack(quorum::check_orphans),
+    Check::Stack(storage::stranded::check),
     Check::Stack(tiers::check_classes),
     Check::Stack(tiers::check_volumes),
     Check::Stack(static_volumes::check),

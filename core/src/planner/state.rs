@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::inventory::{Inventory, InventoryItem};
 use crate::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, ObjectKey};
+use crate::names;
 use crate::observed::{LiveObject, Observed};
 use crate::plan::selection::ObjectOwners;
 use crate::plan::snapshot::ObjectSnapshot;
 use crate::plan::step::{Action, Step, StepId, StepName};
 use crate::plan::{Plan, PlanPurpose};
 use crate::planner::facts::databases::{database, replication};
+use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::deleted_members;
 use crate::planner::facts::objects::ownership::{self, is_managed_or_labeled};
-use crate::planner::facts::storage::retained_data;
+use crate::planner::facts::storage::{retained_data, stranded};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::fixed_settings;
 use crate::stack::Stack;
@@ -26,6 +28,10 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     let mut inventory = current(input);
     if plan.purpose == PlanPurpose::Apply && plan.selection.is_none() {
         inventory.names = input.naming.current.clone();
+        inventory.inputs.clear();
+    }
+    if plan.purpose == PlanPurpose::Apply {
+        inventory.inputs.extend(input.stack.inputs.set.iter().cloned());
     }
     inventory.items = refresh_items(input, inventory.items);
     for step in plan.steps.values() {
@@ -48,6 +54,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             }
             Action::Hold { .. }
             | Action::SetReclaim { .. }
+            | Action::Reserve { .. }
             | Action::ForceDeletePod { .. }
             | Action::Relabel { .. }
             | Action::Execute { .. }
@@ -110,6 +117,8 @@ pub fn current(input: &PlanInput<'_>) -> Inventory {
     let found = input.observed.inventory.clone();
     let mut inventory = found.unwrap_or_else(|| Inventory::new(&stack.name, &stack.namespace));
     inventory.names = input.naming.previous.clone();
+    inventory.stranded_volumes =
+        stranded::volumes(input).iter().map(|it| it.key.name.clone()).collect();
     inventory
 }
 
@@ -125,7 +134,11 @@ fn refresh_items(
     });
     for (key, live) in ownership::owned(input) {
         let item = entries.entry(key.clone()).or_default();
+        // The old UID is the only evidence that a member has lost its volume and must be replaced.
+        let is_recreated =
+            (item.recreated || item.uid != live.uid()) && awaits_replacement(input, key);
         item.update_from_live(live.uid(), live.is_terminating());
+        item.recreated = is_recreated;
         if let Some(object) = input.desired.objects.get(key)
             && object.changed_fields(live).is_empty()
         {
@@ -133,6 +146,14 @@ fn refresh_items(
         }
     }
     entries
+}
+
+/// True if a PVC's member has new, empty volumes, and this plan does not replace the member.
+fn awaits_replacement(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
+    let owner = input.stack.names.owner_of_claim(claim);
+    let member = owner.and_then(|(set, it)| DeadMember::from_pod(input, names::pod(&set, it)));
+    member
+        .is_some_and(|member| member.has_new_volumes(input) && !input.is_declared_lost(&member.pod))
 }
 
 /// True if an object that `forget` released still has the stack's label. The saved state then overrides that label.

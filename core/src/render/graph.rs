@@ -35,6 +35,7 @@ fn colour(step: &Step) -> &'static str {
         Action::Update { .. }
         | Action::Hold { .. }
         | Action::SetReclaim { .. }
+        | Action::Reserve { .. }
         | Action::Relabel { .. }
         | Action::Execute { .. }
         | Action::Expand { .. }

@@ -18,7 +18,7 @@ use crate::apply::pods;
 use crate::desired::{Desired, DesiredCluster, DesiredPool, interference_warnings};
 use crate::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use crate::lock::StackLock;
-use crate::names::{self, NameIndex};
+use crate::names;
 use crate::observed::shutdown::Shutdown;
 use crate::observed::{self, DatabaseView, LiveObject, Observed};
 use crate::plan::colocation;
@@ -116,20 +116,23 @@ fn pod_row(
     let (database, regions) = database_cells(cluster, &name, observed);
     let member = names::set_of_pod(&key).zip(names::ordinal(&key));
     let member = member.map(|(set, it)| observed.member(&cluster.database.cluster, &set, it));
-    let claim = claims(observed.names(), member.as_ref());
+    let claim = claims(observed, member.as_ref());
     MemberRow { claim, name, title, pod, node, database, regions }
 }
 
 /// Formats the phase and size of a member's PVCs. The phase of an additional PVC is shown only if it differs from the
 /// data PVC's.
-fn claims(names: &NameIndex, member: Option<&observed::Member<'_>>) -> String {
+fn claims(observed: &Observed, member: Option<&observed::Member<'_>>) -> String {
     let Some(member) = member else { return "-".to_owned() };
+    let names = observed.names();
     let find_claim = |content| {
         let mut claims = member.claims.iter();
         let found = claims.find(|(claim, _)| names.content_of_claim(claim) == Some(content));
         found.map(|(_, live)| *live)
     };
-    let phase = |claim: &LiveObject| match claim.is_terminating() {
+    let phase = |claim: &LiveObject| match claim.is_terminating()
+        || observed.terminating_volume(claim).is_some()
+    {
         true => "Terminating".to_owned(),
         false => claim.as_claim().phase().unwrap_or("?").to_owned(),
     };

@@ -83,6 +83,16 @@ pub fn module_address(name: &str) -> String {
     format!("module.{}", name.replace('.', ".module."))
 }
 
+/// Converts a module's address to its qualified name: `module.a.module.b` becomes `a.b`.
+pub fn parse_module_address(text: &str) -> Option<String> {
+    let words: Vec<&str> = text.split('.').collect();
+    let names = words.chunks(2).map(|pair| match pair {
+        ["module", name] if !name.is_empty() => Some(*name),
+        _ => None,
+    });
+    Some(names.collect::<Option<Vec<&str>>>()?.join("."))
+}
+
 /// Converts a resource's qualified name to the form used in object names: `site-b.main` becomes `site-b-main`.
 pub fn object_name_for(name: &str) -> String {
     name.replace('.', "-")

@@ -9,6 +9,7 @@ pub mod members;
 mod metrics;
 mod modules;
 mod moved;
+mod moved_modules;
 mod names;
 mod settings;
 mod tls;
@@ -66,4 +67,5 @@ fn check_all(stack: &Stack, findings: &mut ErrorLog) {
     metrics::check(stack, findings);
     modules::check(stack, findings);
     moved::check(stack, findings);
+    moved_modules::check(stack, findings);
 }

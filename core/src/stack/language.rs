@@ -103,18 +103,26 @@ pub(super) const TARGET: [Key; 3] = [
 ];
 
 pub(super) const MOVE: [Key; 2] = [
-    Key::new("from", ValueType::Text, "The old address of the renamed cluster, pool or tier.")
-        .required()
-        .example("\"cluster.history.pool.data\""),
-    Key::new("to", ValueType::Text, "The new address of the renamed cluster, pool or tier.")
-        .required()
-        .example("\"cluster.history.pool.hot\""),
+    Key::new(
+        "from",
+        ValueType::Text,
+        "The old address of the renamed cluster, pool, tier or module.",
+    )
+    .required()
+    .example("\"cluster.history.pool.data\""),
+    Key::new(
+        "to",
+        ValueType::Text,
+        "The new address of the renamed cluster, pool, tier or module.",
+    )
+    .required()
+    .example("\"cluster.history.pool.hot\""),
 ];
 
 const MOVED: Key = Key::new(
     "moved",
     ValueType::Tables(|| MOVE.into()),
-    "Renames a cluster, pool or storage tier without creating, deleting or restarting anything.",
+    "Renames a cluster, pool, storage tier or module without creating, deleting or restarting anything.",
 );
 
 pub fn stack() -> Vec<Key> {

@@ -15,7 +15,7 @@ use db_engine::secret::{SecretKey, looks_secret};
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::names::{self, NameIndex, ResourceNames};
 use crate::stack::addresses::RenameMap;
-use crate::stack::moves::ResourceMove;
+use crate::stack::moves::{ModuleMove, ResourceMove};
 use crate::stack::quantity::Quantity;
 
 pub use tls::TlsSource;
@@ -37,6 +37,8 @@ pub struct Stack {
     pub storage: BTreeMap<String, Tier>,
     pub clusters: BTreeMap<String, Cluster>,
     pub moved: Vec<ResourceMove>,
+    pub moved_modules: Vec<ModuleMove>,
+    pub inputs: InputNames,
     /// The names of all module instances, such as `site-b`. Nested instances are prefixed with their parents' names.
     pub modules: BTreeSet<String>,
     /// The current names of renamed resources. Empty after parsing, and set by [`Stack::with_original_names`].
@@ -46,6 +48,14 @@ pub struct Stack {
     pub names: NameIndex,
     /// The restart, repair or replacement, if any, that the command line requests on top of the stack file.
     pub requested: RequestedOperation,
+}
+
+/// The names of the inputs that a stack declares.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InputNames {
+    /// The inputs that a flag, a file or an environment variable sets.
+    pub set: BTreeSet<String>,
+    pub defaulted: BTreeSet<String>,
 }
 
 /// An operation that is requested on the command line rather than declared in the stack file.

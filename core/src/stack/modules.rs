@@ -29,6 +29,7 @@ use crate::stack::syntax::parse_errors;
 use crate::wording::summarize_names;
 use call::ModuleCall;
 pub use external_inputs::ExternalInput;
+pub(super) use external_inputs::input_names;
 pub use files::ModuleFiles;
 pub use page::reference_page;
 use scope::{ExpressionScope, Inputs};

@@ -12,6 +12,21 @@ pub struct ResourceMove {
     pub to: ResourceAddress,
 }
 
+/// A `[[moved]]` entry that renames a module, with all its `for_each` instances and everything that they declare.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ModuleMove {
+    /// The position among all `[[moved]]` entries.
+    pub index: usize,
+    /// The module's old qualified name, such as `site.inner`.
+    pub from: String,
+    pub to: String,
+}
+
+/// True if `instance` is named like an instance of a module with `for_each`: `MODULE-KEY`.
+pub(super) fn is_keyed_instance(instance: &str, module: &str) -> bool {
+    instance.strip_prefix(module).is_some_and(|key| key.starts_with('-'))
+}
+
 impl Stack {
     /// Returns whether the stack declares a resource. A pool's address may use an earlier name of its cluster.
     pub fn declares(&self, address: &ResourceAddress) -> bool {
@@ -70,31 +85,51 @@ impl Stack {
         self.follow_renames(name, |name| self.next_name(&ResourceAddress::cluster(name)))
     }
 
-    fn next_name(&self, from: &ResourceAddress) -> Option<&str> {
-        self.moved.iter().find(|it| it.from == *from).map(|it| it.to.name())
+    /// Returns a module's qualified name after following all moves, or `None` if the moves form a cycle.
+    pub(super) fn final_module_name(&self, name: &str) -> Option<String> {
+        self.follow_renames(name, |name| self.in_next_module(name))
+    }
+
+    fn next_name(&self, from: &ResourceAddress) -> Option<String> {
+        let own = self.moved.iter().find(|it| it.from == *from).map(|it| it.to.name().to_owned());
+        own.or_else(|| {
+            let (module, name) = from.name().rsplit_once('.')?;
+            Some(format!("{}.{name}", self.in_next_module(module)?))
+        })
+    }
+
+    /// Applies the most specific module move to the qualified name of a module instance. An instance that is still declared
+    /// keeps its name, because `site-b` can be a module of its own instead of a key of `site`.
+    fn in_next_module(&self, module: &str) -> Option<String> {
+        let moves = self.moved_modules.iter().filter_map(|it| {
+            let rest = module.strip_prefix(&it.from)?;
+            let key = rest.split('.').next()?;
+            let is_moved = (key.is_empty() || key.starts_with('-'))
+                && !self.modules.contains(&format!("{}{key}", it.from))
+                // The keys of a module that moves to one of its own keys do not move again.
+                && (key.is_empty() || !is_keyed_instance(&it.to, &it.from) || !module.starts_with(&it.to));
+            is_moved.then_some((it, rest))
+        });
+        moves.max_by_key(|(it, _)| it.from.len()).map(|(it, rest)| format!("{}{rest}", it.to))
     }
 
     /// Returns the name that a `[[moved]]` entry renames a pool to. The entry may use an old or current name of the cluster.
-    fn next_pool_name(&self, cluster: &str, pool: &str) -> Option<&str> {
+    fn next_pool_name(&self, cluster: &str, pool: &str) -> Option<String> {
         let moves = self.moved.iter().find(|it| match &it.from {
             ResourceAddress::Pool(from_cluster, from) if from == pool => {
                 self.final_cluster_name(from_cluster).as_deref() == Some(cluster)
             }
             _ => false,
         });
-        moves.map(|it| it.to.name())
+        moves.map(|it| it.to.name().to_owned())
     }
 
     /// Follows a chain of renames to its end. Returns `None` for a cycle.
-    fn follow_renames<'a>(
-        &'a self,
-        name: &str,
-        next: impl Fn(&str) -> Option<&'a str>,
-    ) -> Option<String> {
+    fn follow_renames(&self, name: &str, next: impl Fn(&str) -> Option<String>) -> Option<String> {
         let mut name = name.to_owned();
-        for _ in 0..=self.moved.len() {
+        for _ in 0..=self.moved.len() + self.moved_modules.len() {
             match next(&name) {
-                Some(next_name) => next_name.clone_into(&mut name),
+                Some(next_name) => name = next_name,
                 None => return Some(name),
             }
         }

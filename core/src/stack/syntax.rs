@@ -60,7 +60,7 @@ pub(super) fn read<'t>(entries: &'t DeTable<'t>, findings: &mut ErrorLog) -> Sta
         }
     }
     if let Some(entries) = root.get("moved", findings) {
-        stack.moved = moved::read(&entries, findings);
+        (stack.moved, stack.moved_modules) = moved::read(&entries, findings);
     }
     stack
 }
@@ -77,6 +77,8 @@ fn read_header(root: &TomlTable<'_>, findings: &mut ErrorLog) -> Stack {
         storage: Default::default(),
         clusters: Default::default(),
         moved: Vec::new(),
+        moved_modules: Vec::new(),
+        inputs: Default::default(),
         renames: Default::default(),
         names: Default::default(),
         requested: Default::default(),

@@ -46,6 +46,9 @@ pub struct SimCluster {
     pub images: CopyOnWrite<BTreeMap<String, BTreeSet<String>>>,
     /// The simulated databases, by `namespace/cluster`.
     pub databases: SharedMap<String, Simulated>,
+    /// The databases whose PVCs were deleted, but whose data may remain on released volumes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stranded_databases: BTreeMap<String, Arc<Simulated>>,
     /// Warning events, oldest first.
     pub events: CopyOnWrite<Vec<SimEvent>>,
     #[serde(default)]
@@ -104,6 +107,7 @@ impl SimCluster {
             pods: SharedMap::default(),
             images: CopyOnWrite::default(),
             databases: SharedMap::default(),
+            stranded_databases: BTreeMap::new(),
             events: CopyOnWrite::default(),
             directories: CopyOnWrite::default(),
             faults: InjectedFaults::default(),

@@ -368,25 +368,40 @@ fn queryable_pods<'a>(
     })
 }
 
-/// Drops the databases that have neither a pod nor a PVC left, because their data is gone.
+/// Drops the databases that have neither a pod nor a PVC left. A database is set aside while volumes of its namespace remain,
+/// and returns when its volumes are rebound.
 pub(super) fn drop_deleted_databases(cluster: &mut SimCluster) {
-    if cluster.databases.is_empty() {
+    if cluster.databases.is_empty() && cluster.stranded_databases.is_empty() {
         return;
     }
-    let mut remaining: BTreeSet<String> = BTreeSet::new();
+    let (mut remaining, mut rebound) = (BTreeSet::<String>::new(), BTreeSet::new());
     for kind in [Kind::Pod, Kind::PersistentVolumeClaim] {
         for (key, value) in cluster.of_kind(kind) {
             let label = object::at(value, "/metadata/labels")
                 .and_then(|all| all.get(LABEL_CLUSTER)?.as_str());
             if let Some(name) = label {
-                remaining
-                    .insert(format!("{}/{name}", key.namespace.as_deref().unwrap_or_default()));
+                let name = format!("{}/{name}", key.namespace.as_deref().unwrap_or_default());
+                rebound.extend(
+                    object::annotation(value, object::ANNOTATION_REBOUND).map(|_| name.clone()),
+                );
+                remaining.insert(name);
             } else if let Some((name, _)) = member_address(key, value) {
                 remaining.insert(name);
             }
         }
     }
     for name in cluster.databases.clone().keys().filter(|name| !remaining.contains(*name)) {
-        cluster.databases.remove(name);
+        let database = cluster.databases.remove(name);
+        cluster.stranded_databases.extend(database.map(|it| (name.clone(), it.into())));
+    }
+    for (name, database) in std::mem::take(&mut cluster.stranded_databases) {
+        let is_own = |(_, volume): (&ObjectKey, &Value)| {
+            name.split('/').next() == Some(text(volume, "/spec/claimRef/namespace"))
+        };
+        if rebound.contains(&name) && !cluster.databases.contains_key(&name) {
+            cluster.databases.insert(name, std::sync::Arc::unwrap_or_clone(database));
+        } else if cluster.of_kind(Kind::PersistentVolume).any(is_own) {
+            cluster.stranded_databases.insert(name, database);
+        }
     }
 }

@@ -69,11 +69,17 @@ pub(super) fn observe(
     if let Some((namespace, stack)) = &scope.inventory {
         let key = Inventory::key(namespace, stack);
         if let Some(config_map) = cluster.get(&key) {
-            let read = Inventory::from_config_map(config_map);
-            observed.inventory = Some(read.map_err(|error| ReadError {
-                operation: format!("reading the stack's state from {key}"),
-                cause: error.to_string(),
-            })?);
+            match Inventory::from_config_map(config_map) {
+                Ok(inventory) => observed.inventory = Some(inventory),
+                Err(error) => {
+                    let unreadable = || ReadError {
+                        operation: format!("reading the stack's state from {key}"),
+                        cause: error.to_string(),
+                    };
+                    observed.copied_from =
+                        Some(error.copied_from((namespace, stack)).ok_or_else(unreadable)?);
+                }
+            }
         }
     }
     Ok(observed)

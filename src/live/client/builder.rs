@@ -26,6 +26,7 @@ use tower::util::BoxCloneService;
 use tower::{BoxError, Service, ServiceBuilder, ServiceExt as _};
 
 use crate::live::client::credentials::{CredentialSnapshot, KubeCredentials, TlsIdentity};
+use crate::live::client::expired::ExpiredClientCertificate;
 use crate::live::client::trace::{ResponseBody, Trace};
 use crate::live::client::trust::KubeconfigVerifier;
 
@@ -57,7 +58,7 @@ pub(crate) fn build(
     let requests = Arc::new(AuthenticatedSender { config, connect, credentials, current, trace });
     let service = service.service_fn(move |request| {
         let requests = Arc::clone(&requests);
-        async move { requests.send(request).await }
+        async move { requests.send_explained(request).await }
     });
     Ok(Client::new(service, namespace))
 }
@@ -72,6 +73,24 @@ struct AuthenticatedSender {
 }
 
 impl AuthenticatedSender {
+    /// Sends a request, and reports an expired client certificate if the server rejects the request or the TLS handshake.
+    async fn send_explained(
+        &self,
+        request: Request<Body>,
+    ) -> Result<Response<ResponseBody>, BoxError> {
+        let result = self.send(request).await;
+        let is_rejected = match &result {
+            Ok(response) => response.status() == StatusCode::UNAUTHORIZED,
+            Err(error) => std::iter::successors(error.source(), |it| it.source())
+                .any(|it| it.to_string().contains("fatal alert")),
+        };
+        let expired = || {
+            let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+            ExpiredClientCertificate::find(&current.0.apply_to(&self.config))
+        };
+        is_rejected.then(expired).flatten().map_or(result, |expired| Err(expired.into()))
+    }
+
     async fn send(&self, request: Request<Body>) -> Result<Response<ResponseBody>, BoxError> {
         let Some(credentials) = &self.credentials else {
             return self.trace.send_logged(request, self.sender(None)).await;

@@ -10,6 +10,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::k8s::object::Kind;
+use crate::live::client::expired::ExpiredClientCertificate;
 use crate::world::{ReadError, WriteError};
 
 /// A request that received no usable response.
@@ -170,6 +171,9 @@ pub(crate) fn transport_error(server: &str, error: &kube::Error) -> TransportErr
     }
     if let Some(auth) = find_source::<AuthError>(error) {
         return TransportError { message: auth_message(auth), sent: false, is_transient: false };
+    }
+    if let Some(expired) = find_source::<ExpiredClientCertificate>(error) {
+        return TransportError { message: expired.to_string(), sent: false, is_transient: false };
     }
     let connecting = find_source::<legacy::Error>(error).is_some_and(legacy::Error::is_connect);
     let root = root_cause(error);

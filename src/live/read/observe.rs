@@ -69,7 +69,8 @@ impl Observer {
         let mut errors = Vec::new();
         let found = split_errors(found, &mut errors).into_iter().flatten().collect();
         let events = split_errors(vec![events], &mut errors).into_iter().flatten().collect();
-        let inventory = split_errors(vec![inventory], &mut errors).into_iter().flatten().next();
+        let (inventory, copied_from) =
+            split_errors(vec![inventory], &mut errors).into_iter().next().unwrap_or_default();
         if let Some(error) = merge_errors(errors) {
             return Err(error);
         }
@@ -80,8 +81,15 @@ impl Observer {
         }
         let expiring = certificates::due_for_renewal(&objects, Timestamp::now());
         let from_databases = self.databases(api, scope, &found).await;
-        let mut observed =
-            Observed { objects, is_cached, events, expiring, inventory, ..from_databases };
+        let mut observed = Observed {
+            objects,
+            is_cached,
+            events,
+            expiring,
+            inventory,
+            copied_from,
+            ..from_databases
+        };
         observed.expired = certificates::served::expired_pods(&observed.objects, Timestamp::now());
         let supplied = scope.tls_secrets.iter().map(async |key| {
             Ok((key.clone(), with_permit(&self.reads, database::read_supplied(api, key)).await?))
@@ -229,21 +237,25 @@ fn merge_errors(errors: Vec<ReadError>) -> Option<ReadError> {
 
 type KeyedObjects = Vec<(ObjectKey, LiveObject)>;
 
+/// Returns the state, or the namespace that the state was copied from.
 async fn read_inventory(
     api: &ApiClient,
     target: Option<&(String, String)>,
-) -> Result<Option<Inventory>, ReadError> {
-    let Some((namespace, stack)) = target else { return Ok(None) };
+) -> Result<(Option<Inventory>, Option<String>), ReadError> {
+    let Some((namespace, stack)) = target else { return Ok((None, None)) };
     let key = Inventory::key(namespace, stack);
     let operation = || format!("reading the state of stack `{stack}` from {key}");
     let found = api.find(&key).await.map_err(|error| {
         error.to_read_error(operation(), &request_attributes("get", key.kind, Some(namespace)))
     })?;
-    let Some(found) = found else { return Ok(None) };
-    let inventory = Inventory::from_config_map(&found);
-    inventory
-        .map(Some)
-        .map_err(|parse_error| ReadError { operation: operation(), cause: parse_error.to_string() })
+    let Some(found) = found else { return Ok((None, None)) };
+    match Inventory::from_config_map(&found) {
+        Ok(inventory) => Ok((Some(inventory), None)),
+        Err(error) => match error.copied_from((namespace, stack)) {
+            Some(first) => Ok((None, Some(first))),
+            None => Err(ReadError { operation: operation(), cause: error.to_string() }),
+        },
+    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use crate::live::client::errors::ApiError;
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::write::perform::remove;
 use crate::live::write::requests::{GracePeriod, WriteMode, apply};
+use crate::live::write::restored::take_back_fields;
 use crate::world::WriteError;
 
 /// The maximum number of attempts to save a stack's state. Each attempt first reads the ConfigMap's current version.
@@ -46,6 +47,7 @@ async fn write(api: &ApiClient, key: &ObjectKey, inventory: &Inventory) -> Resul
     let manifest = inventory.to_config_map();
     let call = match api.find(key).await? {
         Some(found) => {
+            let found = take_back_fields(api, (key, &manifest), found).await?;
             let uid = found["metadata"]["uid"].as_str();
             apply(key, &manifest, uid, true, WriteMode::Real)
                 .with_resource_version(&found["metadata"]["resourceVersion"])

@@ -52,6 +52,12 @@ pub(crate) async fn perform(
                 .run(&format!("updating {key}"), IfMissing::Stale)
                 .await
         }
+        Action::Reserve { volume: key, uid, claim } => {
+            let compute_patch = |live: &Value| volume::reserve_patch(key, live, uid, claim);
+            MergePatch { api, key, compute_patch }
+                .run(&format!("reserving {key}"), IfMissing::Stale)
+                .await
+        }
         Action::Purge { volume: key, uid, claim } => {
             let compute_patch = |live: &Value| volume::purge_patch(key, live, uid, claim);
             MergePatch { api, key, compute_patch }

@@ -191,3 +191,28 @@ fn initially_failing_plugin_runs_once() {
     }
     assert_eq!(plugin_runs(folder.path()), 1);
 }
+
+/// A gateway rejects an expired client certificate in the TLS handshake. The live tests cover the API server's 401.
+#[test]
+fn expired_client_certificate_is_reported() {
+    let (folder, clients) = (folder(), authority());
+    let server_cert = CertifiedKey::new("127.0.0.1", 2999, None);
+    let gateway = Gateway::open(&server_cert, &clients);
+    let client = CertifiedKey::new("ana", 2020, Some(&clients));
+    let user = format!(
+        "{{client-certificate-data: {}, client-key-data: {}}}",
+        STANDARD.encode(client.certificate.pem()),
+        STANDARD.encode(client.key.serialize_pem())
+    );
+    let authority = STANDARD.encode(server_cert.certificate.pem());
+    let text = kubeconfig(&gateway.server, &user).replace(
+        "cluster: {server",
+        &format!("cluster: {{certificate-authority-data: {authority}, server"),
+    );
+    fs::write(folder.path().join("config"), text).expect("written");
+    let message = crate::err(&super::plan(folder.path()).output().expect("the binary starts"));
+    assert!(
+        message.contains("kubeconfig expired at") && message.contains("2020-12-31"),
+        "{message}"
+    );
+}

@@ -37,6 +37,7 @@ fn assert_needed(plan: &Plan, world: &MonitoredWorld) {
             Action::Create { object, .. } => assert_eq!(before.get(object), None, "{object}"),
             Action::Update { object, .. }
             | Action::SetReclaim { volume: object, .. }
+            | Action::Reserve { volume: object, .. }
             | Action::Expand { claim: object, .. } => {
                 let fields = &plan.changes[object].fields;
                 assert!(!fields.is_empty(), "{object}");

@@ -99,3 +99,37 @@ fn member_with_original_volume_is_awaited() {
         assert_eq!(plan(&world, &stack).refusals, [], "after {seconds} s more");
     }
 }
+
+#[test]
+fn deleted_volume_of_running_member_is_reported() {
+    let (world, stack) = world();
+    let name = world.snapshot().objects[&claim()].text("/spec/volumeName").unwrap().to_owned();
+    world.modify_cluster(|it| it.delete(&ObjectKey::cluster_scoped(Kind::PersistentVolume, &name)));
+    let advice = next_advice(&world, &stack).expect("advice");
+    assert!(
+        advice.why.contains(&format!("PersistentVolume {name} is being deleted")),
+        "{advice:?}"
+    );
+    let notes = plan(&world, &stack).notes;
+    let warning = format!("{name}, the volume of history-data-1, is being deleted");
+    assert!(notes.iter().any(|note| note.contains(&warning)), "{notes:?}");
+}
+
+/// `replace` advises this apply if the new member's node is not known yet.
+#[test]
+fn scale_out_precedes_replacement_of_empty_member() {
+    let three = THREE.replace("schema_replication = 2", "schema_replication = 3");
+    let (world, four) = (sandbox(), stack(&three.replace("nodes     = 3", "nodes     = 4")));
+    apply_all(&world, &stack(&three));
+    load_year_of_data(&world, &four);
+    world.modify_cluster(|cluster| {
+        cluster.delete(&claim());
+        cluster.delete(&within(Kind::Pod, "history-data-1"));
+    });
+    rest(&world, 300);
+    apply_all(&world, &four);
+    let consents = ["Pod/tsdb/history-data-1", "cluster.history.same-node"].map(str::to_owned);
+    let replacement = plan_for(&world, &four, PlanPurpose::Apply, &consents);
+    assert!(run(&world, &replacement).is_complete(&replacement));
+    assert_eq!(next_advice(&world, &four), None);
+}

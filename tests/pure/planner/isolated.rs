@@ -387,6 +387,7 @@ fn every_action_has_its_preconditions() {
                 ("delete", has(&Expect::Unchanged { object, uid, digest }))
             }
             Action::Hold { volume, uid, claim, .. }
+            | Action::Reserve { volume, uid, claim }
             | Action::SetReclaim { volume, uid, claim, .. } => {
                 let (object, uid, claim) = (volume.clone(), uid.clone(), claim.clone());
                 ("hold", has(&Expect::BelongsTo { object, uid, claim }))

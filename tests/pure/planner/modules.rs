@@ -80,3 +80,87 @@ fn cluster_moves_into_module_without_restart() {
     // The inventory remembers the move.
     assert!(plan(&world, &alone).is_empty());
 }
+
+fn with_moves(text: &str, moves: &[(&str, &str)]) -> String {
+    let blocks =
+        moves.iter().map(|(from, to)| format!("[[moved]]\nfrom = \"{from}\"\nto = \"{to}\"\n"));
+    text.replacen("#== site", &format!("{}#== site", blocks.collect::<String>()), 1)
+}
+
+#[test]
+fn module_moves_with_all_keys() {
+    let world = sandbox();
+    apply_all(&world, &sites(SITES));
+    let works = SITES.replace("[module.site]", "[module.works]");
+    assert!(!plan(&world, &sites(&works)).refusals.is_empty());
+    let chain = [("module.site", "module.between"), ("module.between", "module.works")];
+    let rekeyed = with_moves(
+        &works.replace("\"south\"", "\"west\""),
+        &[("module.site-south", "module.works-west"), ("module.site", "module.works")],
+    );
+    // A pod label holds the key, so a new key restarts members.
+    for (text, restarts) in [(with_moves(&works, &chain[..]), false), (rekeyed, true)] {
+        let moved = plan(&world, &sites(&text));
+        assert_eq!((moved.refusals.len(), moved.moved.len()), (0, 4), "{:#?}", moved.refusals);
+        let is_update =
+            |it: &tsinfra::plan::Change| it.operation == tsinfra::plan::ChangeOperation::Update;
+        assert!(moved.changes.values().all(is_update), "{:?}", changed_names(&moved));
+        assert_eq!(moved.steps.values().any(|step| step.title.contains("restart")), restarts);
+    }
+    apply_all(&world, &sites(&with_moves(&works, &chain[..])));
+    assert!(plan(&world, &sites(&works)).is_empty());
+}
+
+/// A module renames its own nested module, and the stack renames the outer module at the same time.
+#[test]
+fn nested_module_moves() {
+    let (_, module) = SITES.split_once("#== site").unwrap();
+    let (_, call) = SITES.split_once("#== site").unwrap().0.split_once("[module.site]").unwrap();
+    let call = call.replace("\"site\"", "\"../site\"").replace("-${inputs.nodes}", "");
+    let call = call.replace("\"${inputs.nodes}\"", "3");
+    let text = |outer: &str, inner: &str, moves: [&str; 2]| {
+        format!(
+            "[stack]\nname = \"plant\"\n[module.{outer}]\nsource = \"./outer\"\n{}\n#== outer\n[module.{inner}]{call}{}\n#== site{module}",
+            moves[0], moves[1]
+        )
+    };
+    let world = sandbox();
+    apply_all(&world, &sites(&text("a", "b", ["", ""])));
+    let moves = [
+        "[[moved]]\nfrom = \"module.a\"\nto = \"module.c\"",
+        "[[moved]]\nfrom = \"module.b\"\nto = \"module.d\"",
+    ];
+    let moved = plan(&world, &sites(&text("c", "d", moves)));
+    assert_eq!((moved.refusals.len(), moved.moved.len()), (0, 5), "{:#?}", moved.refusals);
+}
+
+#[test]
+fn invalid_module_moves_are_reported() {
+    for (moves, message) in [
+        (&[("module.old", "module.sites")][..], "`module.sites` is not declared"),
+        (&[("module.site-north", "module.site-south")], "is still declared"),
+        (&[("module.old", "cluster.db")], "is a module, but the other address is not"),
+        (&[("module.a", "module.b"), ("module.b", "module.a")], "form a cycle"),
+        (&[("module.a", "module.site"), ("module.b", "module.site")], "two `[[moved]]` entries"),
+        (&[("module.a", "module.site"), ("cluster.a", "cluster.b")], "to = \"cluster.b\""),
+    ] {
+        let shown = read(&with_moves(SITES, moves), &[]).expect_err(message).render(false, 200);
+        assert!(shown.contains(message), "{shown}");
+    }
+}
+
+#[test]
+fn forgotten_input_is_reported() {
+    let text = SITES.replace("-${inputs.nodes}", "");
+    let (world, with) = (sandbox(), |nodes| read(&text, &[("nodes", nodes)]).unwrap());
+    let warnings = |stack: &Stack| {
+        let notes = plan(&world, stack).notes;
+        notes.into_iter().filter(|it| it.contains("input `nodes`")).collect::<Vec<_>>()
+    };
+    apply_all(&world, &with("4"));
+    let forgotten = warnings(&sites(&text));
+    assert!(forgotten.len() == 1 && forgotten[0].contains("from 4 to 3 members"), "{forgotten:?}");
+    assert_eq!(warnings(&with("3")), [""; 0]);
+    apply_all(&world, &sites(&text));
+    assert_eq!(warnings(&sites(&text)), [""; 0]);
+}

@@ -78,7 +78,9 @@ fn collections_have_a_deterministic_order() {
 }
 
 /// The functions that reach a control plane with other permissions than `tsinfra rbac` prints for their stack.
-const OTHER_PERMISSIONS: [&str; 11] = [
+const OTHER_PERMISSIONS: [&str; 12] = [
+    // This has an expired certificate, and therefore no permissions.
+    "accidents.rs: expired_kubeconfig_is_reported",
     // The audit log records one user.
     "audit_log.rs: stale_plan_writes_only_the_lock",
     // These test missing permissions.

@@ -36,6 +36,7 @@ view! {
         first_node: Option<&'a str> =
             "/spec/nodeAffinity/required/nodeSelectorTerms/0/matchExpressions/0/values/0",
         phase: Option<&'a str> = "/status/phase",
+        phase_since: Option<&'a str> = "/status/lastPhaseTransitionTime",
         message: Option<&'a str> = "/status/message",
     }
 }

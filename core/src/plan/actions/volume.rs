@@ -70,6 +70,25 @@ pub fn reclaim_patch(
     Ok(Some(json!({ "spec": { "persistentVolumeReclaimPolicy": policy } })))
 }
 
+/// Returns the merge patch that lets a new PVC with the name in `claimRef` bind a released volume, or `None` if that is already
+/// done. The name stays in `claimRef`, so no other PVC can take the volume.
+pub fn reserve_patch(
+    key: &ObjectKey,
+    live: &Value,
+    uid: &str,
+    claim: &str,
+) -> Result<Option<Value>, String> {
+    let volume = VolumeView(live);
+    if ObjectView(live).uid() == Some(uid)
+        && volume.claim_name().is_some()
+        && volume.claim_uid().is_none()
+    {
+        return Ok(None);
+    }
+    check_uids(key, live, uid, claim)?;
+    Ok(Some(json!({ "spec": { "claimRef": { "uid": null, "resourceVersion": null } } })))
+}
+
 /// If tsinfra has marked a volume for deletion after its PVC, returns the UID of that PVC.
 pub fn held_claim_uid(volume: &Value) -> Option<&str> {
     volume.get("metadata")?.get("annotations")?.get(ANNOTATION_PURGE_WITH)?.as_str()

@@ -63,6 +63,14 @@ pub enum Action {
         /// `Retain` or `Delete`.
         policy: String,
     },
+    /// Reserve a released volume for the next PVC with the name in its `claimRef`, by a merge patch with UID and resource version
+    /// preconditions.
+    Reserve {
+        volume: ObjectKey,
+        uid: String,
+        /// The UID of the PVC that released the volume.
+        claim: String,
+    },
     /// Make the CSI driver delete a volume and its data, only if the PVC recorded by an earlier `Hold` has released the volume.
     ///
     /// The PersistentVolume itself shows these conditions, so a resource version precondition excludes races. Deleting a PVC has
@@ -187,6 +195,7 @@ impl Action {
             | Self::Expand { claim: object, .. }
             | Self::Hold { volume: object, .. }
             | Self::SetReclaim { volume: object, .. }
+            | Self::Reserve { volume: object, .. }
             | Self::Purge { volume: object, .. }
             | Self::ResumeJob { job: object, .. }
             | Self::DeleteCompletedJob { job: object, .. } => Some(object),
@@ -205,6 +214,7 @@ impl Action {
             | Self::Orphan { object, .. }
             | Self::Scale { object, .. }
             | Self::SetReclaim { volume: object, .. }
+            | Self::Reserve { volume: object, .. }
             | Self::Expand { claim: object, .. } => kind_rank(object.kind),
             Self::Await => 100,
             Self::Identify { .. } => 110,

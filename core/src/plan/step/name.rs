@@ -77,6 +77,8 @@ pub enum StepName<'a> {
     Hold(&'a ObjectKey),
     /// Sets the reclaim policy of a PVC's volume.
     Reclaim(&'a ObjectKey),
+    /// Reserves the released volume of a deleted PVC for its successor.
+    Reserve(&'a ObjectKey),
     /// Deletes a PVC's volume and its data.
     Purge(&'a ObjectKey),
     /// Deletes a volume and its data, after an earlier run deleted the PVC but left the volume behind.
@@ -142,6 +144,7 @@ impl From<StepName<'_>> for StepId {
             StepName::Orphan(set) => object_id("orphan", set),
             StepName::Expand(claim) => object_id("expand", claim),
             StepName::Hold(claim) => object_id("hold", claim),
+            StepName::Reserve(claim) => object_id("reserve", claim),
             StepName::Reclaim(claim) => object_id("reclaim", claim),
             StepName::Purge(claim) => object_id("purge", claim),
             StepName::PurgeLeftover(claim, volume) => format!("purge/{claim}/{volume}"),

@@ -8,3 +8,4 @@ pub mod recycling;
 pub mod retained_data;
 pub mod missing_volumes;
 pub mod free_volumes;
+pub mod stranded;

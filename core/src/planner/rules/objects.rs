@@ -13,3 +13,5 @@ pub mod network;
 pub mod omissions;
 pub mod warnings;
 pub mod state_size;
+pub mod copied;
+pub mod forgotten_inputs;

@@ -12,3 +12,4 @@ pub mod stale_claims;
 pub mod missing_volumes;
 pub mod kept_data;
 pub mod interrupted_destroy;
+pub mod stranded;

@@ -6,3 +6,4 @@ pub mod prepare_volume;
 pub mod recycle_volume;
 pub mod label_claims;
 pub mod reclaim_policy;
+pub mod rebind;

@@ -8,7 +8,7 @@ use crate::stack::moves::ResourceMove;
 use crate::stack::nearest::nearest;
 
 pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
-    for (index, entry) in stack.moved.iter().enumerate() {
+    for (index, entry) in entries(stack) {
         if findings.is_valid(&["moved", &index.to_string()]) {
             let error = check_addresses(entry, index, findings)
                 .or_else(|| check_duplicate(stack, entry, index, findings))
@@ -19,6 +19,14 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
             }
         }
     }
+}
+
+/// Returns the entries that rename a resource, each with its position among all `[[moved]]` entries.
+fn entries(stack: &Stack) -> impl Iterator<Item = (usize, &ResourceMove)> {
+    let is_module =
+        |index: &usize| stack.moved_modules.binary_search_by_key(index, |it| it.index).is_ok();
+    let indexes = 0..stack.moved.len() + stack.moved_modules.len();
+    indexes.filter(move |index| !is_module(index)).zip(&stack.moved)
 }
 
 /// Checks that `from` and `to` differ and have the same resource type.
@@ -52,9 +60,10 @@ fn check_duplicate(
     index: usize,
     findings: &ErrorLog,
 ) -> Option<StackError> {
-    let earlier = || stack.moved.iter().take(index);
-    let from = earlier().position(|it| it.from == entry.from).map(|at| (at, "from", &entry.from));
-    let to = || earlier().position(|it| it.to == entry.to).map(|at| (at, "to", &entry.to));
+    let earlier = || entries(stack).take_while(|(at, _)| *at < index);
+    let from =
+        earlier().find(|(_, it)| it.from == entry.from).map(|(at, _)| (at, "from", &entry.from));
+    let to = || earlier().find(|(_, it)| it.to == entry.to).map(|(at, _)| (at, "to", &entry.to));
     let (other, key, address) = from.or_else(to)?;
     let message = format!("two `[[moved]]` entries have `{key} = \"{address}\"`");
     let error = StackError::new(message)

@@ -1,7 +1,7 @@
 //! Converts inputs from the command line, files and environment variables to TOML values with their own spans.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -9,6 +9,7 @@ use toml::de::{DeTable, DeValue};
 use super::tree::{self, TomlNode};
 use crate::stack::diagnostics::Sources;
 use crate::stack::lookalikes;
+use crate::stack::model::InputNames;
 
 /// An input value that is set outside the stack file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +48,15 @@ pub(super) fn parse_inputs<'t>(
         inputs.insert(name.to_owned(), tree::shift_value(node, start));
     }
     inputs
+}
+
+/// Sorts the inputs that the stack's `entries` declare by whether an external value sets them.
+pub(in crate::stack) fn input_names(all: &[ExternalInput], entries: &DeTable<'_>) -> InputNames {
+    let set = all.iter().filter_map(|it| Some(find_declaration(entries, it)?.0.to_owned()));
+    let set: BTreeSet<String> = set.collect();
+    let declared = entries.get("inputs").and_then(|it| it.get_ref().as_table());
+    let declared = declared.into_iter().flat_map(DeTable::keys).map(|it| it.get_ref().to_string());
+    InputNames { defaulted: declared.filter(|name| !set.contains(name)).collect(), set }
 }
 
 /// Finds the declared input that an external value sets, and returns its name and declaration. An environment variable's name may

@@ -6,7 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use toml::Spanned;
 use toml::de::{DeArray, DeTable, DeValue};
 
-use crate::stack::addresses::ResourceAddress;
+use crate::stack::addresses::{ResourceAddress, module_address, parse_module_address};
 use crate::stack::diagnostics::StackError;
 use crate::stack::findings::ErrorLog;
 
@@ -129,10 +129,11 @@ fn for_each_storage_tier<'t>(storage: &mut TomlNode<'t>, change: &mut impl FnMut
 pub(super) fn prefix_addresses<'t>(entry: &mut TomlNode<'t>, prefix: &str) {
     let DeValue::Table(entry) = entry.get_mut() else { return };
     for (_, value) in entry.iter_mut() {
-        if let DeValue::String(text) = value.get_mut()
-            && let Ok(address) = text.parse::<ResourceAddress>()
-        {
+        let DeValue::String(text) = value.get_mut() else { continue };
+        if let Ok(address) = text.parse::<ResourceAddress>() {
             *text = address.in_module(prefix).to_string().into();
+        } else if let Some(module) = parse_module_address(text) {
+            *text = module_address(&format!("{prefix}{module}")).into();
         }
     }
 }

@@ -1,38 +1,52 @@
 //! Parses `[[moved]]` entries, which rename resources.
 
-use crate::stack::addresses::ResourceAddress;
+use crate::stack::addresses::{ResourceAddress, parse_module_address};
 use crate::stack::diagnostics::quoted;
 use crate::stack::findings::ErrorLog;
 use crate::stack::language;
-use crate::stack::moves::ResourceMove;
+use crate::stack::moves::{ModuleMove, ResourceMove};
 use crate::stack::reader::{TomlTable, Value};
 
-const ADDRESS_HELP: &str =
-    "use `cluster.NAME`, `cluster.NAME.pool.POOL` or `storage.TIER`, without brackets";
+const ADDRESS_HELP: &str = "use `cluster.NAME`, `cluster.NAME.pool.POOL`, `storage.TIER` or `module.NAME`, without brackets. Inside a \
+     module, an address starts with `module.NAME.`";
 
 /// Reads all entries. An invalid entry becomes a placeholder, so that indexes still match the file.
-pub(super) fn read(entries: &Value<'_>, findings: &mut ErrorLog) -> Vec<ResourceMove> {
-    let entries = entries.list(findings);
-    entries.iter().map(|entry| read_entry(entry, findings)).collect()
+pub(super) fn read(
+    entries: &Value<'_>,
+    findings: &mut ErrorLog,
+) -> (Vec<ResourceMove>, Vec<ModuleMove>) {
+    let (mut resources, mut modules) = (Vec::new(), Vec::new());
+    for (index, entry) in entries.list(findings).iter().enumerate() {
+        let table = TomlTable::from_value(entry, &language::MOVE, findings);
+        let mut read = |key, example: &str| {
+            let value = table.as_ref()?.require(key, example, findings)?;
+            let text = value.text(findings)?;
+            Some((parse_module_address(&text), text, value))
+        };
+        match [read("from", "`from = \"cluster.OLD\"`"), read("to", "`to = \"cluster.NEW\"`")] {
+            [Some((Some(from), ..)), Some((Some(to), ..))] => {
+                modules.push(ModuleMove { index, from, to })
+            }
+            both => {
+                let [from, to] = both.map(|it| {
+                    let address = it.and_then(|(_, text, value)| resource(&text, &value, findings));
+                    address.unwrap_or_else(|| ResourceAddress::tier(""))
+                });
+                resources.push(ResourceMove { from, to });
+            }
+        }
+    }
+    (resources, modules)
 }
 
-fn read_entry(entry: &Value<'_>, findings: &mut ErrorLog) -> ResourceMove {
-    let placeholder = || ResourceAddress::tier("");
-    let Some(table) = TomlTable::from_value(entry, &language::MOVE, findings) else {
-        return ResourceMove { from: placeholder(), to: placeholder() };
-    };
-    let mut address = |key, example: &str| {
-        let value = table.require(key, example, findings)?;
-        let text = value.text(findings)?;
-        let address = text.parse::<ResourceAddress>();
-        if let Err(reason) = &address {
-            let message = format!("invalid address {}: {reason}", quoted(&text));
-            value.report_invalid(message, "invalid value", ADDRESS_HELP, findings);
-        }
-        address.ok()
-    };
-    ResourceMove {
-        from: address("from", "`from = \"cluster.OLD\"`").unwrap_or_else(placeholder),
-        to: address("to", "`to = \"cluster.NEW\"`").unwrap_or_else(placeholder),
+fn resource(text: &str, value: &Value<'_>, findings: &mut ErrorLog) -> Option<ResourceAddress> {
+    let address = text.parse::<ResourceAddress>();
+    if parse_module_address(text).is_some() {
+        let message = format!("{} is a module, but the other address is not", quoted(text));
+        value.report_invalid(message, "a module", "use two modules in `from` and `to`", findings);
+    } else if let Err(reason) = &address {
+        let message = format!("invalid address {}: {reason}", quoted(text));
+        value.report_invalid(message, "invalid value", ADDRESS_HELP, findings);
     }
+    address.ok()
 }

@@ -29,6 +29,7 @@ pub(crate) fn describe_action(action: &Action) -> String {
         Action::ForceDeletePod { pod, .. } => format!("force-delete {pod}"),
         Action::Restart { pod, .. } => format!("restart the process in {pod}"),
         Action::Hold { volume, .. } => format!("hold {volume}"),
+        Action::Reserve { volume, .. } => format!("reserve {volume}"),
         Action::SetReclaim { volume, policy, .. } => format!("set {volume} to {policy}"),
         Action::Relabel { object, .. } => format!("relabel {object}"),
         Action::Purge { volume, .. } => format!("delete {volume}"),

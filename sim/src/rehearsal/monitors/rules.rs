@@ -110,7 +110,10 @@ impl SafetyMonitor {
         let foreign = live
             .is_some_and(|live| !self.is_ours(live) && !self.is_bound_to_own_claim(cluster, live));
         let creates_or_relabels = matches!(action, Action::Create { .. } | Action::Relabel { .. });
-        if foreign && !creates_or_relabels {
+        // A provisioned volume has no labels, so only its `claimRef` shows its owner.
+        let is_rebound = matches!(action, Action::Reserve { .. })
+            && live.is_some_and(|live| text(live, "/spec/claimRef/namespace") == self.namespace);
+        if foreign && !creates_or_relabels && !is_rebound {
             self.report(format!("rule 1: {object} is changed although the stack does not own it"));
         }
         if !matches!(object.kind, Kind::Namespace | Kind::Lease) {
@@ -139,6 +142,7 @@ impl SafetyMonitor {
             Action::Expand { .. }
             | Action::Hold { .. }
             | Action::SetReclaim { .. }
+            | Action::Reserve { .. }
             | Action::Identify { .. }
             | Action::DeleteCompletedJob { .. }
             | Action::Restart { .. }

@@ -92,7 +92,16 @@ pub(crate) fn update(
 ) -> Result<(), SimApiError> {
     let key = change.object;
     let live = cluster.objects.get(key).ok_or_else(|| not_found(key))?;
-    if change.is_needed(&live.value, live.owned_by(FIELD_MANAGER)).map_err(SimApiError::Stale)? {
+    let owned = live.own_fields(change.manifest);
+    if change.is_needed(&live.value, &owned).map_err(SimApiError::Stale)? {
+        // The Kubernetes client takes back the fields of a restored object in the same way.
+        if let Some(restorers) = live.restorers() {
+            let mut own = LiveObject::clone(live);
+            let managers = Arc::make_mut(&mut own.managers);
+            managers.retain(|manager, _| !restorers.contains(manager.as_str()));
+            managers.insert(FIELD_MANAGER.to_owned(), owned.into_owned());
+            cluster.replace(key, own);
+        }
         return apply(cluster, key, change.uid, change.manifest, force);
     }
     Ok(())

@@ -110,7 +110,11 @@ const CONTROLLERS: [Controller; CONTROLLER_COUNT] = [
     },
     Controller { wake_condition: WakeCondition::OnChange(&[Kind::Service]), run: services::run },
     Controller {
-        wake_condition: WakeCondition::OnChange(&[Kind::PersistentVolumeClaim, Kind::Pod]),
+        wake_condition: WakeCondition::OnChange(&[
+            Kind::PersistentVolume,
+            Kind::PersistentVolumeClaim,
+            Kind::Pod,
+        ]),
         run: databases::drop_deleted_databases,
     },
     Controller {

@@ -295,6 +295,12 @@ fn reconcile_claim(cluster: &mut SimCluster, key: &ObjectKey, users: &ClaimUsers
     if !capacity.is_empty() && capacity == text(claim, "/spec/resources/requests/storage") {
         return;
     }
+    // A PVC that names its volume binds without waiting for a pod.
+    let named = ObjectKey::cluster_scoped(Kind::PersistentVolume, text(claim, "/spec/volumeName"));
+    if capacity.is_empty() && cluster.get(&named).is_some_and(|volume| is_free_for(volume, key)) {
+        bind(cluster, key, &named);
+        return;
+    }
     let Some(class) = storage_class(cluster, claim) else { return };
     let immediate = text(class, "/volumeBindingMode") == "Immediate";
     let is_static = text(class, "/provisioner") == NO_PROVISIONER;
@@ -367,7 +373,11 @@ fn reconcile_volume(cluster: &mut SimCluster, key: &ObjectKey) {
         "Pending" | "Released" | "Failed" if owner.is_empty() => {
             cluster.set_status(key, &[], json!({ "phase": "Available" }));
         }
-        "Bound" if !claim_exists => cluster.set_status(key, &["phase"], json!("Released")),
+        "Bound" if !claim_exists => {
+            let status =
+                json!({ "phase": "Released", "lastPhaseTransitionTime": cluster.timestamp() });
+            cluster.set_status(key, &[], status);
+        }
         "Released" | "Failed"
             if text(volume, "/spec/persistentVolumeReclaimPolicy") == "Delete"
                 && volume.pointer("/spec/csi").is_some() =>

@@ -78,7 +78,27 @@ impl ModuleLockFile {
     }
 }
 
-/// Removes the credentials from an HTTP source, because the lock file is committed. An SSH user name is kept.
+/// Removes the credentials from a source, because the lock file is committed. An SSH user name without a password is kept.
 fn without_password(name: &str) -> String {
-    if name.starts_with("git::http") { strip_url_credentials(name) } else { name.to_owned() }
+    let authority = name.split_once("://").and_then(|(_, rest)| rest.split('/').next());
+    let has_password =
+        authority.and_then(|it| it.rsplit_once('@')).is_some_and(|(login, _)| login.contains(':'));
+    match has_password || name.starts_with("git::http") {
+        true => strip_url_credentials(name),
+        false => name.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn logins_are_removed() {
+        for (source, locked) in [
+            ("git::https://token@host/a?ref=v1", "git::https://host/a?ref=v1"),
+            ("git::ssh://ci:token@host/a?ref=v1", "git::ssh://host/a?ref=v1"),
+            ("git::ssh://git@host:22/a?ref=v1", "git::ssh://git@host:22/a?ref=v1"),
+        ] {
+            assert_eq!(super::without_password(source), locked);
+        }
+    }
 }

@@ -3,13 +3,14 @@
 use serde_json::Value;
 
 use super::attempts::{MAX_ATTEMPTS, retries_exhausted};
-use crate::k8s::object::FIELD_MANAGER;
+use crate::k8s::fields::restored;
 use crate::live::client::errors::{ApiError, RequestAttributes};
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::read::item::ManagedFields;
 use crate::live::write::certificates::with_certificates;
 use crate::live::write::ownership::{KeptFields, migrate_ownership};
 use crate::live::write::requests::{WriteMode, apply, conflicts, is_uid_mismatch};
+use crate::live::write::restored::take_back_fields;
 use crate::plan::actions::update::PlannedUpdate;
 use crate::world::WriteError;
 
@@ -37,6 +38,15 @@ impl Update<'_> {
                 return Ok(());
             }
             let PlannedUpdate { manifest, uid, .. } = self.change;
+            let live = match take_back_fields(self.api, (object, manifest), live).await {
+                Ok(live) => live,
+                Err(error) if error.is_outcome_unknown() || is_version_conflict(&error) => {
+                    self.api.back_off_silently(attempt).await;
+                    last_error = Some(error);
+                    continue;
+                }
+                Err(error) => return Err(self.classify_error(&error)),
+            };
             let sent =
                 with_certificates(object, manifest, Some(&live)).map_err(WriteError::Denied)?;
             let call = apply(object, &sent, Some(uid), self.force, WriteMode::Real);
@@ -83,10 +93,9 @@ impl Update<'_> {
     }
 
     fn needs_update(&self, live: &Value) -> Result<bool, WriteError> {
-        let owned = ManagedFields::from_value(&live["metadata"]["managedFields"])
-            .managers()
-            .remove(FIELD_MANAGER);
-        let result = self.change.is_needed(live, &owned.unwrap_or_default());
+        let managers = ManagedFields::from_value(&live["metadata"]["managedFields"]).managers();
+        let result =
+            self.change.is_needed(live, &restored::owned(self.change.manifest, live, &managers));
         result.map_err(|message| self.stale_error(&message))
     }
 

@@ -4,7 +4,7 @@ use db_engine::drivers::driver;
 use db_engine::statement::Statement;
 
 use crate::desired::{DesiredCluster, DesiredPool};
-use crate::k8s::object::ANNOTATION_MEMBER;
+use crate::k8s::object::{ANNOTATION_MEMBER, ANNOTATION_REBOUND};
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::members;
 use crate::planner::facts::objects::ownership;
@@ -19,7 +19,9 @@ pub fn pending_statement(
 ) -> Option<Statement> {
     let statement = driver(cluster.database.engine).info().bootstrap_statement.clone()?;
     let mut claims = ownership::owned_by_cluster(input, name).map(|(_, live)| live);
-    let has_data = claims.any(|claim| claim.annotation(ANNOTATION_MEMBER).is_some());
+    let has_data = claims.any(|claim| {
+        [ANNOTATION_MEMBER, ANNOTATION_REBOUND].iter().any(|it| claim.annotation(it).is_some())
+    });
     let is_bootstrapped = has_data || database::known_id(input, name).is_some();
     (!is_bootstrapped).then_some(statement)
 }

@@ -5,6 +5,7 @@ use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology, Unsupported};
 
 use crate::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_FORCE_REMOVED, ObjectKey};
+use crate::names;
 use crate::observed::LiveObject;
 use crate::plan::PlanPurpose;
 use crate::planner::facts::membership::forced_removal::{ForcedRemoval, forced_removal};
@@ -274,4 +275,18 @@ pub fn member_being_replaced(input: &PlanInput<'_>, cluster: &str) -> Option<Obj
 
 pub fn live_replicas(input: &PlanInput<'_>, set: &ObjectKey) -> Option<i64> {
     input.observed.objects.get(set)?.as_set().replicas()
+}
+
+/// True if a member has new, empty volumes, and the only change to its pool is a scale-out. The replacement of that member may
+/// need the new members, so the scale-out runs first and does not wait for it.
+pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: u32) -> bool {
+    let only_grows = |pool: &&PoolModel<'_>| {
+        let both = input.desired.objects.get(set).zip(pool.live);
+        pool.role.stores_data()
+            && pool.live_replicas() < i64::from(pool.replicas())
+            && both.is_some_and(|(object, live)| object.changed_fields(live) == [".spec.replicas"])
+    };
+    let lost = || DeadMember::from_pod(input, names::pod(set, ordinal));
+    input.model.pool(set).filter(only_grows).is_some()
+        && lost().is_some_and(|it| it.has_new_volumes(input))
 }

@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use crate::desired::{Desired, DesiredObject};
 use crate::k8s::fields::path::{FieldPath, PathElement};
-use crate::k8s::fields::{self, merge};
-use crate::k8s::object::{FIELD_MANAGER, Kind, ObjectKey};
+use crate::k8s::fields::{self, merge, restored};
+use crate::k8s::object::{Kind, ObjectKey};
 use crate::k8s::views::ObjectView;
 use crate::observed::{LiveObject, Observed};
 use crate::plan::FieldChange;
@@ -74,10 +74,17 @@ pub fn changed_fields(
         Some(after) => {
             // The dry run left the immutable fields unchanged.
             let after = recreation::with_immutable_fields_from(&object.manifest, after);
+            // The dry run keeps the fields of a restored object, because tsinfra takes them back only during the update.
+            let dropped = restored::dropped(&object.manifest, &live.value, &live.managers);
+            let after = match dropped.is_empty() {
+                true => after,
+                false => merge::apply(&after, &Value::Object(Default::default()), &dropped),
+            };
             differences(&live.value, &after, conflicts)
         }
         None => {
-            let after = merge::apply(&live.value, &object.manifest, live.owned_by(FIELD_MANAGER));
+            let after =
+                merge::apply(&live.value, &object.manifest, &live.own_fields(&object.manifest));
             differences(&live.value, &after, conflicts)
         }
     };

@@ -127,7 +127,7 @@ pub fn has_new_volumes(
     let items = observed.inventory.as_ref().map(|inventory| &inventory.items);
     let has_new_uid = |(key, claim): &(&ObjectKey, &LiveObject)| {
         let item = items.and_then(|items| items.get(*key));
-        item.is_some_and(|item| item.is_expected() && item.uid != claim.uid())
+        item.is_some_and(|item| item.is_expected() && (item.recreated || item.uid != claim.uid()))
     };
     member.state == MemberState::Unknown
         && !existing.is_empty()

@@ -12,7 +12,9 @@ use crate::plan::remedy::MemberFix;
 use crate::plan::rule::Rule;
 use crate::plan::step::{Action, Step};
 use crate::plan::{ChangeOperation, Plan, Refusal};
-use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementStatus};
+use crate::planner::facts::membership::dead_member::{
+    DeadMember, ReplacementStatus, is_skipped_by_scale_out,
+};
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::differences::restarts_members;
 use crate::planner::facts::objects::nodes::{
@@ -245,6 +247,14 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
                 "run `tsinfra replace STACK {name}`. The pod then joins as a new member, and the lost replicas are \
                  re-created on the other members and stay there"
             );
+            if is_skipped_by_scale_out(input, &pool.stateful_set, lost.ordinal) {
+                found.note_remedy(
+                    name,
+                    MemberFix::Replace,
+                    format!("{reason}. After this scale-out, {help}."),
+                );
+                continue;
+            }
             let refusal = RefusalDraft::new(reason, help).with_remedy(name, MemberFix::Replace);
             found.refuse(&pool.address, Rule::Replace, refusal);
         }

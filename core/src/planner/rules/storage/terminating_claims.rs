@@ -33,7 +33,7 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
     found
 }
 
-/// Warns about terminating PVCs, even if the plan restarts nothing.
+/// Warns about terminating PVCs and volumes, even if the plan restarts nothing.
 pub fn warn_terminating(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
     for (key, claim) in claims::mounted(input, pool) {
@@ -43,6 +43,17 @@ pub fn warn_terminating(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
                 "Warning: possible data loss. {key} is being deleted, and Kubernetes cannot cancel the deletion. \
                  {pod} can use the PVC until the pod stops, and then restarts empty. Do not restart {pod} \
                  unless another member has a replica of its data."
+            ));
+        }
+        if let Some((volume, _)) =
+            claims::volume_of(input, claim).filter(|(_, it)| it.is_terminating())
+        {
+            let pod = input.stack.names.member_of_claim(key).unwrap_or_default();
+            found.note(format!(
+                "Warning: possible data loss. {volume}, the volume of {pod}, is being deleted, and Kubernetes cannot \
+                 cancel the deletion. The volume remains as long as PVC {} exists, but a CSI driver may not attach it \
+                 again. Do not delete the PVC or restart {pod} unless another member has a replica of its data.",
+                key.name
             ));
         }
     }

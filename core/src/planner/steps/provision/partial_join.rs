@@ -42,19 +42,29 @@ pub fn is_partial_start(
     is_starting && lost > 0 && dead_member::member_being_replaced(input, cluster).is_none()
 }
 
-/// The addresses of a pool's members whose nodes are down.
+/// The addresses of a pool's members whose nodes are down, or that wait for their replacement on empty volumes.
 fn lost_members<'a>(
     input: &'a PlanInput<'_>,
     pool: &'a DesiredPool,
 ) -> impl Iterator<Item = &'a String> {
     let is_lost = |address: &&String| {
-        names::ordinal_of(address).is_some_and(|it| nodes::is_lost_with_node(input, pool, it))
+        names::ordinal_of(address).is_some_and(|it| {
+            nodes::is_lost_with_node(input, pool, it)
+                || dead_member::is_skipped_by_scale_out(input, &pool.stateful_set, it)
+        })
     };
     pool.addresses.iter().filter(is_lost)
 }
 
 pub fn note_skipped_members(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &DesiredPool) {
-    let names: Vec<&str> = lost_members(input, pool).map(|address| host(address)).collect();
+    let is_on_down_node = |it: &&String| {
+        names::ordinal_of(it).is_some_and(|it| nodes::is_lost_with_node(input, pool, it))
+    };
+    let names: Vec<&str> =
+        pool.addresses.iter().filter(is_on_down_node).map(|address| host(address)).collect();
+    if names.is_empty() {
+        return;
+    }
     let subject = if names.len() == 1 { "its node is" } else { "their nodes are" };
     plan.findings.note_for(
         [&pool.stateful_set],
