@@ -64,6 +64,8 @@ pub struct DesiredObject {
     /// True if the live object was restored from a backup, and the state shows that the manifest has not changed since the last
     /// apply. No field was then dropped from the manifest.
     is_restored_as_applied: bool,
+    /// The fields of a pod template that tsinfra manages and that `pod.patch` would change.
+    pub patch_conflicts: Vec<String>,
     /// The cached paths of the fields that differ from the live object. The manifest must not change once they are cached.
     changed_fields: Memo<Vec<String>>,
 }
@@ -74,6 +76,7 @@ impl DesiredObject {
             manifest,
             summary,
             exposes: false,
+            patch_conflicts: Vec::new(),
             is_restored_as_applied: false,
             changed_fields: Memo::default(),
         }

@@ -7,3 +7,4 @@ pub mod fields;
 pub mod views;
 pub mod traffic;
 pub mod scheduling;
+pub mod pod_patch;

@@ -42,6 +42,7 @@ pub(crate) use model::POOL_NAME_MAX;
 pub use model::Spread;
 pub use model::TlsSource;
 pub use model::network::{AllowedSources, Discovery, Metrics, TrafficSource};
+pub use model::pod_patch::PodPatch;
 pub use model::{
     Cluster, Expose, ExposeKind, HELPER_IMAGE, Image, LocalVolume, PodIdentity, PodOptions, Pool,
     PrepareMode, Reclaim, Recycle, RequestedOperation, RunAsUser, Stack, Storage, Target, Tier,

@@ -153,12 +153,15 @@ impl fmt::Display for EngineKind {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// A member that holds the cluster's metadata and votes on changes (IoTDB: ConfigNode; TDengine: a dnode with only an mnode).
     Control,
     /// A member that stores data and serves clients (IoTDB: DataNode).
+    #[default]
     Mixed,
     /// A member that serves clients but stores no data.
     Compute,
@@ -279,7 +282,7 @@ impl Durability {
 }
 
 /// The cluster configuration from which an engine derives each member's workload.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterSpec {
     pub name: String,
     /// The engine's version, e.g. `2.0.5`.
@@ -332,7 +335,7 @@ pub struct DatabaseSpec {
     pub options: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct PoolSpec {
     pub role: Role,
     /// The DNS suffix of a member: `<service>.<namespace>.svc.<cluster domain>`.

@@ -1,5 +1,7 @@
 //! A member's command, environment, ports, probes and directories, described without Kubernetes types.
 
+pub mod variables;
+
 use crate::cluster::VolumeContent;
 
 /// The names of the database containers of all engines ([`Workload::container`]), used to distinguish them from sidecars.

@@ -25,6 +25,7 @@ mod network;
 mod parallel;
 mod passwords;
 mod platform;
+mod pod_options;
 mod pods;
 mod process;
 mod prometheus;

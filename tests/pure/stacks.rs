@@ -4,6 +4,7 @@
 
 mod quantities;
 mod defaults;
+mod pod_options;
 mod malformed;
 pub(crate) mod shown;
 mod multiple_errors;

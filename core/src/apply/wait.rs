@@ -132,10 +132,9 @@ fn rollout_progress(set: &ObjectKey, replicas: u32, observed: &Observed) -> Step
 
 /// Reports whether enough pods of a StatefulSet have passed their startup probe. The pods need not be ready.
 fn startup_progress(set: &ObjectKey, replicas: u32, observed: &Observed) -> StepProgress {
-    let has_started = |pod: &LiveObject| {
-        let mut statuses = pod.as_pod().statuses();
-        statuses.len() > 0 && statuses.all(|status| status.has_started())
-    };
+    // A sidecar may start only after the database is initialized.
+    let has_started =
+        |pod: &LiveObject| pod.as_pod().main_status().is_some_and(|it| it.has_started());
     let running =
         observed.pods_of(set).filter(|(_, pod)| !pod.is_terminating() && has_started(pod)).count();
     match running >= replicas as usize {

@@ -22,7 +22,7 @@ use crate::stack::Cluster;
 /// The current revision of tsinfra's pod templates. Raise it with any change that alters the template of an unchanged stack.
 const REVISION: &str = "2";
 
-/// The container fields that only tsinfra determines: no key in the stack file sets them directly.
+/// The container fields that only tsinfra and `pod.patch` determine. A changed patch also changes an annotation.
 const REVISED_FIELDS: [&str; 7] = [
     "command",
     "args",
@@ -90,7 +90,9 @@ fn is_outdated_orphan(manifest: &Value, cluster: &Cluster, pod: &LiveObject) -> 
     changed.retain(|path| {
         !path.starts_with(".spec.tolerations") && !path.starts_with(".spec.volumes")
     });
+    changed.retain(|path| !pod.as_pod().is_redirected_probe(path));
     !changed.is_empty()
+        && PodView(template).patch_digest() == pod.as_pod().patch_digest()
         && changed.iter().all(|path| is_revised(cluster, (template, &pod.value), path))
 }
 

@@ -1,5 +1,7 @@
 //! Builds a pool's pod template from the database engine's container settings and the user's pod settings.
 
+pub(super) mod patch;
+
 use db_engine::workload::{EnvValue, PersistentDir, Probe, ProbeCheck, Workload};
 use serde_json::{Map, Value, json};
 

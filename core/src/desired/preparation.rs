@@ -138,6 +138,10 @@ impl HelperTask<'_> {
         let name =
             names::job_name(self.task, &tier.name, &directory.node, NAME_MAX, &hash[..HASH_LENGTH]);
         manifest["metadata"]["name"] = json!(name);
+        // An injected sidecar would keep the Job from completing. The opt-out does not affect the task, so the hash omits it.
+        let pod = &mut manifest["spec"]["template"]["metadata"];
+        pod["labels"]["sidecar.istio.io/inject"] = json!("false");
+        pod["annotations"]["linkerd.io/inject"] = json!("disabled");
         (ObjectKey::namespaced(Kind::Job, &stack.namespace, name), manifest)
     }
 

@@ -49,6 +49,7 @@ fn must_share_nodes(stack: &Stack, pool: &Pool, hosts: &TierHosts) -> bool {
 fn volumes_violate_spread(observed: &Observed, pool: &Pool, set: &ObjectKey) -> bool {
     let matches_selector = |node: &LiveObject| {
         pool.pod.node_selector.iter().all(|(name, value)| node.label(name) == Some(value))
+            && pool.pod.patch.allows_node(&node.value)
     };
     let is_eligible = |host: &String| {
         observed

@@ -46,6 +46,7 @@ pub fn object(
     if workload.certificates.is_some() {
         certificates::mount::annotate(&mut template, stack, observed, (cluster, &key));
     }
+    let patch_conflicts = pod::patch::apply(&mut template, pool, workload.container);
     let mut manifest = json!({
         "apiVersion": Kind::StatefulSet.api_version(),
         "kind": Kind::StatefulSet.as_str(),
@@ -94,7 +95,7 @@ pub fn object(
         None => manifest,
     };
     pending_restart::annotate(&mut manifest, observed, cluster, &key);
-    (key, DesiredObject::new(manifest, summary))
+    (key, DesiredObject { patch_conflicts, ..DesiredObject::new(manifest, summary) })
 }
 
 /// Returns the StatefulSet annotations that record deletion protection and the current names of a renamed pool or tier. They are

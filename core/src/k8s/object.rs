@@ -56,6 +56,9 @@ pub const ANNOTATION_PENDING_RESTART: &str = "tsinfra.dev/pending-restart";
 /// Annotation of a pod: the value of its cluster's `spread` key.
 pub const ANNOTATION_SPREAD: &str = "tsinfra.dev/spread";
 
+/// Annotation of a pod: the digest of the `pod.patch` that its template includes.
+pub const ANNOTATION_POD_PATCH: &str = "tsinfra.dev/pod-patch";
+
 /// Annotation of a pod: the name of the database container, if it is not the engine's default container name.
 pub const ANNOTATION_CONTAINER: &str = "tsinfra.dev/container";
 

@@ -79,7 +79,10 @@ pub fn zone_of_volume(volume: &Value) -> Option<&str> {
 }
 
 /// True if there are no node selector terms, or if the node matches one of them.
-fn matches_terms<'a>(mut terms: impl ExactSizeIterator<Item = &'a Value>, node: &Value) -> bool {
+pub fn matches_terms<'a>(
+    mut terms: impl ExactSizeIterator<Item = &'a Value>,
+    node: &Value,
+) -> bool {
     let node = ObjectView(node);
     terms.len() == 0
         || terms.any(|term| {

@@ -49,14 +49,13 @@ impl<'a> Member<'a> {
     /// Returns whether the pod is scheduled but not yet ready, and none of its containers has failed.
     pub fn is_starting(&self) -> bool {
         let fails = |status: ContainerStatusView<'_>| {
-            status.restarts() > Some(0)
-                || !matches!(
-                    status.waiting_reason(),
-                    None | Some("ContainerCreating" | "PodInitializing")
-                )
+            !matches!(status.waiting_reason(), None | Some("ContainerCreating" | "PodInitializing"))
         };
         self.pod.is_some_and(|pod| {
-            let failed = pod.as_pod().statuses().any(fails);
+            // A sidecar often restarts while it waits for the database.
+            let has_restarted =
+                pod.as_pod().main_status().is_some_and(|it| it.restarts() > Some(0));
+            let failed = has_restarted || pod.as_pod().statuses().any(fails);
             pod.as_pod().node_name().is_some()
                 && !pod.is_ready()
                 && !pod.is_terminating()

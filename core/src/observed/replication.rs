@@ -13,9 +13,9 @@ use crate::k8s::object::{Kind, ObjectKey};
 use crate::k8s::views::PodView;
 use crate::names;
 
-/// Returns the literal value of an environment variable in a pod or a pod template.
+/// Returns the literal value of an environment variable in the database container of a pod or a pod template.
 pub fn variable<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
-    PodView(pod).containers().find_map(|container| container.variable(name))?.value()
+    PodView(pod).main_container()?.variable(name)?.value()
 }
 
 /// Returns the replication mode (synchronous or asynchronous) that a pod or a pod template configures, if any.

@@ -4,6 +4,7 @@ use db_engine::secret::looks_secret;
 use serde_json::Value;
 
 use super::{FieldChange, Plan};
+use crate::k8s::fields::path::variable_of;
 
 pub const REDACTED: &str = "(sensitive value)";
 
@@ -13,8 +14,7 @@ impl Plan {
         let changed = self.changes.values_mut().flat_map(|change| &mut change.fields);
         let drifted = self.drift.iter_mut().flat_map(|drift| &mut drift.fields);
         for FieldChange { path, before, after, .. } in changed.chain(drifted) {
-            let variable =
-                path.rsplit_once(".env[name=").and_then(|(_, it)| it.strip_suffix("].value"));
+            let variable = variable_of(path);
             [before, after].into_iter().flatten().for_each(|value| redact(variable, value));
         }
     }

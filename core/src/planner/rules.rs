@@ -38,6 +38,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(shape::check),
     Check::Stack(state_size::check),
     Check::Cluster(network::warn_new_policy),
+    Check::Pool(objects::pod_patch::check),
     Check::Stack(login::check),
     Check::Stack(login::warn_insecure),
     Check::Stack(login::warn),

@@ -11,6 +11,8 @@ use db_engine::workload::Workload;
 
 use super::text::{count, seconds, wrap};
 use crate::desired::{members, pod};
+use crate::k8s::fields::path::variable_of;
+use crate::k8s::fields::walk::walk;
 use crate::plan::redact::REDACTED;
 use crate::stack::{
     Cluster, ExposeKind, PodIdentity, Pool, PrepareMode, Reclaim, Recycle, RunAsUser, Stack,
@@ -170,6 +172,7 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
         let workload = members::workload(stack, cluster, pool);
         page.line(1, &describe_pool(stack, cluster, pool, &workload));
         write_pool(pool, page);
+        write_patch(pool, workload.container, page);
     }
     let group = driver(cluster.engine).info().terms.group;
     for (name, database) in &cluster.databases {
@@ -299,6 +302,19 @@ fn write_pool(pool: &Pool, page: &mut TextBuffer) {
         choice => page.line(2, &format!("scale-out strategy: `{}`", choice.as_str())),
     }
     settings(&pool.settings, &pool.secret_settings).for_each(|line| page.line(2, &line));
+}
+
+/// Writes each field of a pool's `pod.patch`, with secret values redacted.
+fn write_patch(pool: &Pool, container: &str, page: &mut TextBuffer) {
+    let Some(spec) = pool.pod.patch.for_container(container) else { return };
+    walk(&spec, None, &mut |field| {
+        let text = field.value.as_str().unwrap_or_default();
+        let is_secret = variable_of(field.name).is_some_and(|name| looks_secret(name, text));
+        let value = if is_secret { REDACTED.to_owned() } else { field.value.to_string() };
+        if !field.name.ends_with("].name") {
+            page.line(2, &format!("patch spec{} = {value}", field.name));
+        }
+    });
 }
 
 /// Returns a line for each setting, with secret values redacted.

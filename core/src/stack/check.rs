@@ -11,6 +11,7 @@ mod modules;
 mod moved;
 mod moved_modules;
 mod names;
+mod pod_patch;
 mod settings;
 mod tls;
 mod users;
@@ -63,6 +64,7 @@ fn check_all(stack: &Stack, findings: &mut ErrorLog) {
     settings::check(stack, findings);
     tls::check(stack, findings);
     users::check(stack, findings);
+    pod_patch::check(stack, findings);
     exposure::check(stack, findings);
     metrics::check(stack, findings);
     modules::check(stack, findings);

@@ -5,6 +5,7 @@
 
 pub(super) mod cluster;
 pub(super) mod engine;
+pub(super) mod helm;
 mod key;
 mod lookup;
 pub(super) mod module;

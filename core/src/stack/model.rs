@@ -4,6 +4,8 @@ pub(super) mod network;
 
 mod tls;
 
+pub(super) mod pod_patch;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -337,6 +339,7 @@ pub struct PodOptions {
     /// Extra annotations of the pods. They do not apply to the StatefulSet, whose annotations tsinfra manages.
     pub annotations: BTreeMap<String, String>,
     pub identity: PodIdentity,
+    pub patch: pod_patch::PodPatch,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -441,6 +444,15 @@ impl Pool {
 
     pub fn storage_mut(&mut self) -> impl Iterator<Item = &mut Storage> {
         std::iter::once(&mut self.data).chain(self.separate_volumes.values_mut())
+    }
+
+    /// Returns the millicores and the bytes of memory that each pod requests, including its sidecars.
+    pub fn pod_requests(&self) -> (u64, u64) {
+        let (cpu, memory) = (self.cpu, self.memory);
+        (
+            self.pod.patch.pod_request("cpu", cpu.milli(), Quantity::milli),
+            self.pod.patch.pod_request("memory", memory.bytes(), Quantity::bytes),
+        )
     }
 
     pub fn tiers(&self) -> BTreeSet<String> {

@@ -10,7 +10,7 @@ use toml::de::{DeString, DeTable};
 
 use crate::stack::diagnostics::{ErrorCode, StackError, quoted};
 use crate::stack::findings::{ErrorLog, KeyPath};
-use crate::stack::language::{Key, aliases};
+use crate::stack::language::{Key, aliases, helm};
 use crate::stack::nearest::nearest;
 
 pub(super) use value::Value;
@@ -72,14 +72,17 @@ impl<'a> TomlTable<'a> {
         // A parent table appears in several headers, so one header can misspell a key that is also present.
         let candidates = self.keys.iter().copied();
         let candidates = candidates.filter(|key| is_table || !self.entries.contains_key(*key));
-        let suggestion = nearest(key.get_ref(), candidates.clone())
-            .or_else(|| aliases::key_for_alias(key.get_ref(), candidates));
+        let is_in_cluster = self.path.first().is_some_and(|it| it == "cluster");
+        let advice = helm::advice(key.get_ref()).filter(|_| is_in_cluster);
+        let suggestion = nearest(key.get_ref(), candidates.clone()).or_else(|| {
+            aliases::key_for_alias(key.get_ref(), candidates).filter(|_| advice.is_none())
+        });
         let list: Vec<String> = self.keys.iter().map(|key| format!("`{key}`")).collect();
         let are = if list.len() == 1 { "only valid key is" } else { "valid keys are" };
         let list = list.join(", ");
         let help = match suggestion {
             Some(suggestion) => format!("did you mean `{suggestion}`? The {are} {list}"),
-            None => format!("the {are} {list}"),
+            None => advice.map_or_else(|| format!("the {are} {list}"), str::to_owned),
         };
         let message = format!("unknown key {} in {}", quoted(key.get_ref()), self.title());
         let error = StackError::new(message).label(key.span(), "unknown key").help(help);

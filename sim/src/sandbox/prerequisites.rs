@@ -77,6 +77,13 @@ impl Prerequisites {
         {
             prerequisites.label_nodes_with_volumes(stack, pool);
         }
+        for pool in pools().filter(|pool| !pool.pod.patch.node_terms().is_empty()) {
+            let mut pool = pool.clone();
+            pool.pod.node_selector.extend(affinity_labels(&pool));
+            prerequisites.label_nodes_with_volumes(stack, &pool);
+            let required = MIN_NODES.max(nodes_needed(&pool));
+            prerequisites.node_groups.push((pool.pod.node_selector, required));
+        }
         prerequisites
     }
 
@@ -106,12 +113,28 @@ impl Prerequisites {
     }
 }
 
+/// Returns labels with which a node meets the `In` and `Exists` requirements of the first term of a pool's node affinity.
+fn affinity_labels(pool: &Pool) -> Labels {
+    let term = pool.pod.patch.node_terms().iter().take(1);
+    let requirements = term.flat_map(|term| term["matchExpressions"].as_array()).flatten();
+    let label = |it: &Value| {
+        let value = match it["operator"].as_str()? {
+            "In" => it["values"][0].as_str()?,
+            "Exists" => "true",
+            _ => return None,
+        };
+        Some((it["key"].as_str()?.to_owned(), value.to_owned()))
+    };
+    requirements.filter_map(label).collect()
+}
+
 fn nodes_needed(pool: &Pool) -> usize {
     let pods_per_node = |capacity: u64, request: u64| {
         capacity.checked_div(request).unwrap_or(NODE_MAX_PODS).min(NODE_MAX_PODS)
     };
-    let by_cpu = pods_per_node(NODE_CPUS * 1000, pool.cpu.milli());
-    let by_memory = pods_per_node(NODE_MEMORY_GIB << 30, pool.memory.bytes());
+    let (cpu, memory) = pool.pod_requests();
+    let by_cpu = pods_per_node(NODE_CPUS * 1000, cpu);
+    let by_memory = pods_per_node(NODE_MEMORY_GIB << 30, memory);
     let node_count = match by_cpu.min(by_memory) {
         // More nodes do not help a pod that fits on none.
         0 => 0,

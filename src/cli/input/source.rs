@@ -185,7 +185,11 @@ fn target_args(options: &TargetOptions, stack: &Stack) -> Vec<String> {
     let flags = flags.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?]));
     let args = sandbox.then(|| "--sandbox".to_owned()).into_iter().chain(flags.flatten());
     let secrets = stack.clusters.values().flat_map(Cluster::literal_secrets);
-    let secrets: Vec<&str> = secrets.map(|(_, value)| value.as_str()).collect();
+    let pools = stack.clusters.values().flat_map(|cluster| cluster.pools.values());
+    let variables = pools.flat_map(|pool| pool.pod.patch.literal_env());
+    let variables = variables.filter(|(name, value)| db_engine::secret::looks_secret(name, value));
+    let secrets = secrets.map(|(_, value)| value.as_str());
+    let secrets: Vec<&str> = secrets.chain(variables.map(|(_, value)| value)).collect();
     args.chain(inputs.to_args(&secrets)).collect()
 }
 

@@ -111,7 +111,7 @@ fn member(pod: &Value, (uid_of, secrets): (&ByName<String>, &ByName<Value>)) -> 
         return None;
     }
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let container = pod["spec"]["containers"].get(0)?;
+    let container = tsinfra::k8s::views::PodView(pod).main_container()?.0;
     let variables = container["env"].as_array().into_iter().flatten().map(|variable| {
         let own_name = variable.pointer("/valueFrom/fieldRef/fieldPath");
         let secret = variable.pointer("/valueFrom/secretKeyRef");

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use super::path::{FieldPath, MergeStrategy, PathElement, is_covered, is_same_element, shape};
+use super::path::{
+    FieldPath, MergeStrategy, PathElement, is_container_list, is_covered, is_same_element, shape,
+};
 use super::walk::walk;
 use super::{ManifestPaths, leaves, satisfies, value_at};
 
@@ -73,7 +75,7 @@ struct MergePosition<'a> {
 }
 
 fn overlay(place: MergePosition<'_>, live: &mut Value, desired: &Value) {
-    let in_containers = place.in_containers || place.field == Some("containers");
+    let in_containers = place.in_containers || place.field.is_some_and(is_container_list);
     let shape = place.field.map_or(MergeStrategy::Granular, |field| shape(field, || in_containers));
     match (&mut *live, desired, shape) {
         (Value::Object(live), Value::Object(desired), MergeStrategy::Granular) => {

@@ -36,11 +36,20 @@ pub enum MergeStrategy {
 pub fn shape_of(path: &FieldPath) -> MergeStrategy {
     let Some(PathElement::Field(name)) = path.0.last() else { return MergeStrategy::Granular };
     let is_containers =
-        |it: &PathElement| matches!(it, PathElement::Field(name) if name == "containers");
+        |it: &PathElement| matches!(it, PathElement::Field(name) if is_container_list(name));
     shape(name, || path.0.iter().any(is_containers))
 }
 
-/// Returns the merge strategy of a list or map, given its field name and whether it is nested in `containers`.
+pub(super) fn is_container_list(field: &str) -> bool {
+    matches!(field, "containers" | "initContainers")
+}
+
+/// Returns the name of the environment variable whose literal value is at `path`.
+pub fn variable_of(path: &str) -> Option<&str> {
+    path.rsplit_once(".env[name=")?.1.strip_suffix("].value").map(|it| it.trim_matches('"'))
+}
+
+/// Returns the merge strategy of a list or map, given its field name and whether it is nested in a container.
 pub(super) fn shape(name: &str, in_containers: impl FnOnce() -> bool) -> MergeStrategy {
     match name {
         "containers" | "initContainers" | "env" | "volumes" | "imagePullSecrets" => {

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use serde_json::Value;
 
 use super::is_server_field;
-use super::path::{MergeStrategy, is_plain, is_same_element, shape};
+use super::path::{MergeStrategy, is_container_list, is_plain, is_same_element, shape};
 
 pub struct Field<'a> {
     /// The field's path, formatted like a [`super::path::FieldPath`].
@@ -32,7 +32,7 @@ pub fn walk(object: &Value, counterpart: Option<&Value>, visit: &mut dyn FnMut(&
 
 struct FieldWalker<'v> {
     name: String,
-    /// The number of enclosing fields named `containers`.
+    /// The number of enclosing container lists.
     containers: usize,
     visit: &'v mut dyn FnMut(&Field<'_>),
 }
@@ -97,7 +97,7 @@ impl FieldWalker<'_> {
         }
         let end = self.name.len();
         push_field(&mut self.name, field);
-        let is_containers = field == "containers";
+        let is_containers = is_container_list(field);
         self.containers += usize::from(is_containers);
         let in_metadata = depth == 1 && field == "metadata";
         self.visit_value(

@@ -4,7 +4,8 @@ use db_engine::workload::MEMBER_CONTAINERS;
 use serde_json::Value;
 
 use super::{ListItems, ObjectView};
-use crate::k8s::object::{ANNOTATION_CONTAINER, LABEL_TASK, annotation};
+use crate::k8s::object::{ANNOTATION_CONTAINER, ANNOTATION_POD_PATCH, LABEL_TASK, annotation};
+use crate::k8s::pod_patch::PROBES;
 
 view! {
     /// A pod or a pod template.
@@ -73,6 +74,22 @@ impl<'a> PodView<'a> {
     /// Returns the statuses of the init containers, followed by those of the other containers.
     pub fn all_statuses(self) -> impl Iterator<Item = ContainerStatusView<'a>> {
         self.init_statuses().chain(self.statuses())
+    }
+
+    /// True if `path` leads into a probe that Istio has redirected to its sidecar (`rewriteAppHTTPProbe`, on by default).
+    pub fn is_redirected_probe(self, path: &str) -> bool {
+        let is_redirected = |container: ContainerView<'_>, probe: &str| {
+            let own = format!("[name={}].{probe}.", container.name().unwrap_or_default());
+            let target = container.0[probe]["httpGet"]["path"].as_str();
+            path.contains(&own) && target.is_some_and(|it| it.starts_with("/app-health/"))
+        };
+        let mut all = self.containers().chain(self.init_containers());
+        all.any(|container| PROBES.iter().any(|probe| is_redirected(container, probe)))
+    }
+
+    /// Returns the digest of the `pod.patch` that the pod or template includes.
+    pub fn patch_digest(self) -> Option<&'a str> {
+        annotation(self.0, ANNOTATION_POD_PATCH)
     }
 
     /// Returns the names of the PVCs that the pod uses.

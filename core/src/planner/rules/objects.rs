@@ -15,3 +15,4 @@ pub mod warnings;
 pub mod state_size;
 pub mod copied;
 pub mod forgotten_inputs;
+pub mod pod_patch;

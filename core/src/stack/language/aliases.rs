@@ -4,7 +4,7 @@ use super::lookup::normalize_name;
 use super::{KeyEntry, find_by_path};
 
 /// Pairs the end of a stack key's path with other tools' names for that key. Aliases are lowercase and have no separators.
-pub const ALIASES: [(&str, &[&str]); 22] = [
+pub const ALIASES: [(&str, &[&str]); 23] = [
     ("cluster.pool.nodes", &["replicas", "replicacount", "members", "scaleout", "scalein"]),
     ("cluster.image.repository", &["registry"]),
     ("cluster.image.pull_secrets", &["imagepullsecrets"]),
@@ -28,6 +28,10 @@ pub const ALIASES: [(&str, &[&str]); 22] = [
     ("iotdb.settings", &["config", "extraconfig", "configuration"]),
     ("tdengine.settings", &["timezone", "tz"]),
     ("kaiwudb.settings", &["timezone", "tz"]),
+    (
+        "pod.patch",
+        &["podtemplate", "podspec", "sidecar", "sidecars", "initcontainers", "extravolumes"],
+    ),
     ("pod.node_selector", &["affinity", "nodeaffinity"]),
     ("cluster.tls", &["ssl", "https", "certificate", "certmanager"]),
 ];

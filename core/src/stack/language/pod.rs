@@ -37,7 +37,7 @@ const SERVICE_ACCOUNT: Key = Key::new(
 /// The identity keys, shared by `pod` and `helper_pod`.
 pub(in crate::stack) const IDENTITY: [Key; 3] = [USER, GROUP, SERVICE_ACCOUNT];
 
-pub(in crate::stack) const POD: [Key; 8] = [
+pub(in crate::stack) const POD: [Key; 9] = [
     Key::new(
         "node_selector",
         ValueType::Pairs,
@@ -61,6 +61,14 @@ pub(in crate::stack) const POD: [Key; 8] = [
     USER,
     GROUP,
     SERVICE_ACCOUNT,
+    Key::new(
+        "patch",
+        ValueType::Pairs,
+        "A strategic merge patch of the pod template, with the Kubernetes field names under `metadata` and `spec`. Use \
+         `patch` for environment variables, volumes, sidecars, init containers, affinity and probes. A change causes a \
+         rolling restart.",
+    )
+    .example("{ spec.containers = [{ name = \"datanode\", env = [{ name = \"EXTRA\", value = \"1\" }] }] }"),
 ];
 
 pub(in crate::stack) const TOLERATION: [Key; 5] = [

@@ -167,8 +167,9 @@ pub static TOPICS: [Topic; 24] = [
     Topic {
         title: "environment variables",
         terms: &["env", "extra env", "environment"],
-        description: "A stack cannot set a pod's environment variables directly. Configure the database with `settings`.",
-        page: "stack.md",
+        description: "Set a container's environment variables in `pod.patch`. Configure the database itself with `settings`, \
+             and its time zone with `timezone`.",
+        page: "pods.md",
     },
     Topic {
         title: "Ingress",

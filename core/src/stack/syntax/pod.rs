@@ -1,5 +1,7 @@
 //! Parses the `pod` table of a cluster or pool: scheduling, identity, labels and annotations.
 
+mod patch;
+
 use std::collections::BTreeMap;
 
 use crate::stack::diagnostics::{StackError, quoted};
@@ -52,12 +54,22 @@ pub(super) fn read(value: &Value<'_>, findings: &mut ErrorLog) -> PodOptions {
         pod.annotations = read_annotations(&annotations, findings);
     }
     pod.identity = identity::read(&table, findings);
+    if let Some(value) = table.get("patch", findings) {
+        patch::read(&value, &mut pod, findings);
+    }
     pod
 }
 
 pub(super) fn merge(cluster: &PodOptions, pool: PodOptions) -> PodOptions {
-    let PodOptions { node_selector, tolerations, priority_class, labels, annotations, identity } =
-        pool;
+    let PodOptions {
+        node_selector,
+        tolerations,
+        priority_class,
+        labels,
+        annotations,
+        identity,
+        patch,
+    } = pool;
     let mut pod = cluster.clone();
     pod.node_selector.extend(node_selector);
     pod.tolerations.extend(tolerations);
@@ -65,6 +77,7 @@ pub(super) fn merge(cluster: &PodOptions, pool: PodOptions) -> PodOptions {
     pod.labels.extend(labels);
     pod.annotations.extend(annotations);
     pod.identity = identity::merge(pod.identity, identity);
+    patch.layers.into_iter().for_each(|(path, spec)| pod.patch.push(path, spec));
     pod
 }
 

@@ -139,7 +139,18 @@ pub(crate) fn apply(
     let applied_fields = fields_set_by(&manifest);
     let dropped = live.owned_by(FIELD_MANAGER).difference(&applied_fields);
     let dropped = dropped.filter(|path| !has_other_owner(path) && !has_entries(path));
-    let dropped: BTreeSet<String> = dropped.cloned().collect();
+    // An object in a pod template that no manager sets any more is removed whole, with the defaults inside it.
+    let is_abandoned = |outer: &&str| {
+        let mut others = managers.iter().filter(|(manager, _)| *manager != FIELD_MANAGER);
+        outer.starts_with(".spec.template.spec.")
+            && !touches(&applied_fields, outer)
+            && !others.any(|(_, paths)| touches(paths, outer))
+    };
+    let outermost = |path: &String| {
+        let mut outer = path.match_indices('.').map(|(end, _)| &path[..end]);
+        outer.find(is_abandoned).unwrap_or(path).to_owned()
+    };
+    let dropped: BTreeSet<String> = dropped.map(outermost).collect();
     new.value = Arc::new(merge::apply(&live.value, &manifest, &dropped));
     managers.insert(FIELD_MANAGER.to_owned(), applied_fields);
     managers.retain(|_, paths| !paths.is_empty());

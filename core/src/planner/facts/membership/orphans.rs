@@ -83,11 +83,15 @@ pub fn differs_from_template(template: &Value, pod: &LiveObject) -> Option<Strin
         expected["spec"].as_object_mut()?.remove(field);
     }
     let differing = fields::changed_fields(&expected, &pod.value, &BTreeSet::new());
-    if let Some(path) = differing.into_iter().next() {
+    if let Some(path) = differing.into_iter().find(|it| !pod.as_pod().is_redirected_probe(it)) {
         return Some(path);
     }
+    if PodView(template).patch_digest() != pod.as_pod().patch_digest() {
+        return Some(".metadata.annotations".to_owned());
+    }
+    // Injected sidecars have their own variables.
     let variables = |value: &Value| -> BTreeSet<String> {
-        let all = PodView(value).containers().flat_map(|container| container.env());
+        let all = PodView(value).main_container().into_iter().flat_map(|container| container.env());
         all.filter_map(|variable| variable.name().map(str::to_owned)).collect()
     };
     let gone = variables(&pod.value).difference(&variables(&expected)).next().cloned();

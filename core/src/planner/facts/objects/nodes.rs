@@ -41,8 +41,17 @@ fn untolerated_taints<'a>(
 }
 
 pub enum NodeRejection {
-    MissingLabel { name: String, value: String },
-    Taint { key: String, value: String, effect: String },
+    MissingLabel {
+        name: String,
+        value: String,
+    },
+    Taint {
+        key: String,
+        value: String,
+        effect: String,
+    },
+    /// The node does not match the required node affinity in `pod.patch`.
+    Affinity,
 }
 
 /// Returns why a node rejects a pool's pods. Ignores temporary conditions.
@@ -51,6 +60,9 @@ pub fn why_unschedulable(node: &LiveObject, pod: &PodOptions) -> Option<NodeReje
         pod.node_selector.iter().find(|(name, value)| node.label(name) != Some(value));
     if let Some((name, value)) = missing_label {
         return Some(NodeRejection::MissingLabel { name: name.clone(), value: value.clone() });
+    }
+    if !pod.patch.allows_node(&node.value) {
+        return Some(NodeRejection::Affinity);
     }
     // Kubernetes adds its own taints only while a node is unhealthy or cordoned.
     let taint = untolerated_taints(node, pod).find(|taint| !is_built_in(taint))?;

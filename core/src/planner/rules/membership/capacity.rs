@@ -64,7 +64,7 @@ impl NodeAllocatable {
 
 /// Explains why a pool's pod is too large for all of `nodes`. `None` if the pod fits on a node, or if `nodes` is empty.
 fn why_too_large(pool: &Pool, nodes: impl Iterator<Item = NodeAllocatable>) -> Option<String> {
-    let (cpu, memory) = (pool.cpu.milli(), pool.memory.bytes());
+    let (cpu, memory) = pool.pod_requests();
     let too_small =
         |node: NodeAllocatable| (cpu > node.cpu_milli || memory > node.memory).then_some(node);
     let nodes: Vec<NodeAllocatable> = nodes.map(too_small).collect::<Option<_>>()?;

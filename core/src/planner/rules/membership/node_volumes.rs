@@ -141,6 +141,9 @@ pub fn describe_rejection(rejection: &NodeRejection) -> String {
         NodeRejection::MissingLabel { name, value } => {
             format!("does not have the label {name}={value}, which the pool's pods require")
         }
+        NodeRejection::Affinity => {
+            "does not match the node affinity in the pool's `pod.patch`".to_owned()
+        }
         NodeRejection::Taint { key, value, effect } => {
             let equals = if value.is_empty() { "" } else { "=" };
             format!(

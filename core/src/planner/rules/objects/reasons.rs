@@ -6,8 +6,9 @@ use serde_json::Value;
 use crate::certificates::served::ANNOTATION_EXTRA_NAMES;
 use crate::desired::certificates::extra_names;
 use crate::k8s::object::{
-    ANNOTATION_CURRENT_ADDRESS, ANNOTATION_NAMES, ANNOTATION_RENEWED, ANNOTATION_SPREAD, Kind,
-    LABEL_CLUSTER, LABEL_POOL, LABEL_ZONE, ObjectKey, tier_address_annotation,
+    ANNOTATION_CURRENT_ADDRESS, ANNOTATION_NAMES, ANNOTATION_POD_PATCH, ANNOTATION_RENEWED,
+    ANNOTATION_SPREAD, Kind, LABEL_CLUSTER, LABEL_POOL, LABEL_ZONE, ObjectKey,
+    tier_address_annotation,
 };
 use crate::observed::LiveObject;
 use crate::plan::FieldChange;
@@ -19,7 +20,8 @@ const VARIABLE: &str = ".env[name=";
 
 /// Maps fragments of StatefulSet field paths to the phrases that describe a change in a plan. Only lowercase environment
 /// variables count as settings, because tsinfra derives the uppercase ones from the pool's resources.
-const TOPICS: [(&str, &str); 19] = [
+const TOPICS: [(&str, &str); 20] = [
+    (ANNOTATION_POD_PATCH, "a different `pod.patch`"),
     (ANNOTATION_SPREAD, "a different `spread`"),
     (".template.metadata.labels[\"tsinfra.dev/serves-clients\"]", "a different role"),
     (".template.metadata.labels[\"tsinfra.dev/quorum-domain\"]", "a different role"),
@@ -78,11 +80,15 @@ pub fn update_reason(
     fields: &[FieldChange],
 ) -> String {
     let mut reasons: Vec<String> = Vec::new();
-    // A different `spread` accounts for all changes to the scheduling rules.
-    let sets_spread = fields.iter().any(|field| field.path.contains(ANNOTATION_SPREAD));
-    let is_rule = |field: &FieldChange| field.path.contains(".topologySpreadConstraints");
-    for field in fields.iter().filter(|it| !(sets_spread && is_rule(it) && it.drifted_by.is_none()))
-    {
+    // A different `spread` or `pod.patch` accounts for all changes to these fields.
+    let sets = |annotation: &str| fields.iter().any(|field| field.path.contains(annotation));
+    let covered: &[&str] = match (sets(ANNOTATION_POD_PATCH), sets(ANNOTATION_SPREAD)) {
+        (true, _) => &[".topologySpreadConstraints", ".securityContext", ".secretKeyRef"],
+        (false, true) => &[".topologySpreadConstraints"],
+        (false, false) => &[],
+    };
+    let is_covered = |field: &FieldChange| covered.iter().any(|it| field.path.contains(it));
+    for field in fields.iter().filter(|it| it.drifted_by.is_some() || !is_covered(it)) {
         let reason = match &field.drifted_by {
             Some(manager) => Some(format!("`{manager}` changed a field that the stack manages")),
             None => field_reason(stack, key, live, field),
