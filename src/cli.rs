@@ -100,6 +100,7 @@ fn run(arguments: &Arguments, screen: &Screen) -> Result<Exit, CommandError> {
         CliCommand::Unlock(options) => commands::unlock::run(options, target, screen),
         CliCommand::Load(options) => commands::load::run(options, target, screen),
         CliCommand::Sandbox(options) => commands::sandbox::run(options, target, screen),
+        CliCommand::Images(options) => offline::images::run(options, target, screen),
         CliCommand::Rbac(options) => offline::rbac::run(options, target, screen),
         CliCommand::Alerts(options) => offline::monitoring::alerts(options, target, screen),
         CliCommand::Dashboard(options) => offline::monitoring::dashboard(options, target, screen),

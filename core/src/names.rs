@@ -333,6 +333,11 @@ impl NameIndex {
         self.split_claim(claim).map(|(content, _)| content)
     }
 
+    /// True if a PVC holds only log files, so that its loss is not a loss of data.
+    pub fn is_log_claim(&self, claim: &ObjectKey) -> bool {
+        self.content_of_claim(claim) == Some(VolumeContent::Logs)
+    }
+
     pub fn member_of_claim<'a>(&self, claim: &'a ObjectKey) -> Option<&'a str> {
         self.split_claim(claim).map(|(_, pod)| pod)
     }

@@ -115,6 +115,7 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
         PlanPurpose::Adopt => return adopt::adopt(input, draft, selection),
         PlanPurpose::Forget => return forget::forget(input, draft, selection),
     }
+    draft.findings.merge(rules::objects::job_images::report(&draft));
     // Unused consents are known only after all rules have run.
     draft.findings.merge(consent::warn_unused(input, &draft));
     let parts = match selection.is_all() {

@@ -39,6 +39,7 @@ use toml::de::DeTable;
 pub use diagnostics::{Label, StackError, StackErrors};
 pub use model::Maintenance;
 pub(crate) use model::POOL_NAME_MAX;
+pub use model::ResourceBounds;
 pub use model::Spread;
 pub use model::TlsSource;
 pub use model::network::{AllowedSources, Discovery, Metrics, TrafficSource};

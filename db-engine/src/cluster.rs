@@ -203,20 +203,26 @@ pub enum VolumeContent {
     /// The database's data files, and all other files that have no separate volume.
     Data,
     Wal,
+    /// The log files for operators. A member that loses them loses no data.
+    Logs,
 }
 
 impl VolumeContent {
     /// All kinds of content that a volume can hold, with data first.
-    pub const ALL: [Self; 2] = [Self::Data, Self::Wal];
+    pub const ALL: [Self; 3] = [Self::Data, Self::Wal, Self::Logs];
+
+    /// The kinds of content without which a member's data is incomplete, with data first.
+    pub const ESSENTIAL: [Self; 2] = [Self::Data, Self::Wal];
 
     /// The kinds of content that can be stored on their own volume instead of the data volume.
-    pub const SEPARABLE: [Self; 1] = [Self::Wal];
+    pub const SEPARABLE: [Self; 2] = [Self::Wal, Self::Logs];
 
     /// The content's key in a stack file, which is also the name of its volume in a pod.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Data => "data",
             Self::Wal => "wal",
+            Self::Logs => "logs",
         }
     }
 
@@ -229,6 +235,7 @@ impl VolumeContent {
         match self {
             Self::Data => "data",
             Self::Wal => "write-ahead log",
+            Self::Logs => "logs",
         }
     }
 }

@@ -83,7 +83,7 @@ impl Workloads for Kaiwudb {
         _: &BTreeMap<String, String>,
     ) -> Result<(), Unsupported> {
         match content {
-            VolumeContent::Data => Ok(()),
+            VolumeContent::Data | VolumeContent::Logs => Ok(()),
             VolumeContent::Wal => Err(Unsupported::new(
                 format!(
                     "{} does not support a separate volume for the write-ahead log",

@@ -52,7 +52,7 @@ impl Workloads for Tdengine {
         _: &BTreeMap<String, String>,
     ) -> Result<(), Unsupported> {
         match content {
-            VolumeContent::Data => Ok(()),
+            VolumeContent::Data | VolumeContent::Logs => Ok(()),
             VolumeContent::Wal => Err(Unsupported::new(
                 "TDengine does not support a separate volume for the write-ahead log",
                 "remove `wal`. Each vnode keeps its write-ahead log on the data volume",

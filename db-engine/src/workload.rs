@@ -2,7 +2,7 @@
 
 pub mod variables;
 
-use crate::cluster::VolumeContent;
+use crate::cluster::{PoolSpec, VolumeContent};
 
 /// The names of the database containers of all engines ([`Workload::container`]), used to distinguish them from sidecars.
 pub const MEMBER_CONTAINERS: [&str; 7] =
@@ -38,6 +38,21 @@ pub struct Workload {
     pub client_ports: Vec<&'static str>,
     /// The port on which tsinfra queries the topology, if members of this pool serve it.
     pub topology_port: Option<u16>,
+}
+
+impl Workload {
+    /// Puts the log directory on the pool's log volume, if the pool has one, instead of a scratch directory.
+    pub(crate) fn with_log_volume(mut self, pool: &PoolSpec, mount_path: &'static str) -> Self {
+        if pool.separate_volumes.contains(&VolumeContent::Logs) {
+            self.scratch_dirs.retain(|(_, path)| *path != mount_path);
+            self.persistent_dirs.push(PersistentDir {
+                content: VolumeContent::Logs,
+                sub_path: "logs",
+                mount_path,
+            });
+        }
+        self
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

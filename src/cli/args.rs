@@ -9,7 +9,8 @@ use super::commands::{
 };
 use super::input::verbosity::Verbosity;
 use super::offline::{
-    completions, docs, explain, format, init, monitoring, rbac, schema, show, validate, version,
+    completions, docs, explain, format, images, init, monitoring, rbac, schema, show, validate,
+    version,
 };
 use super::options::{ColorChoice, TargetOptions};
 
@@ -52,6 +53,7 @@ Exit codes:
   2    plan --detailed-exitcode: there are changes (with --refresh-only: there is drift)
        status --detailed-exitcode: the stack needs attention
        fmt --check: a file is not formatted
+       images --check: an image is missing
   3    The plan is stale, or the apply stopped partway. Run `plan` and `apply` again
   4    Refused by a safety rule, or not yet supported by this version
   5    A step timed out (run `apply` again to continue), or members are down (run `status`)
@@ -130,6 +132,9 @@ pub(super) enum CliCommand {
     /// Inject or clear failures in the sandbox, to practice on-call procedures
     #[command(after_help = sandbox::EXAMPLES)]
     Sandbox(sandbox::SandboxOptions),
+    /// List the container images of a stack, or check that their registries have them
+    #[command(after_help = images::EXAMPLES)]
+    Images(images::ImagesOptions),
     /// Print a least-privilege Role and ClusterRole for a stack as YAML
     #[command(after_help = rbac::EXAMPLES)]
     Rbac(rbac::RbacOptions),
@@ -154,6 +159,7 @@ impl CliCommand {
     pub(super) fn json(&self) -> bool {
         match self {
             Self::Validate(options) => options.json,
+            Self::Images(options) => options.json,
             Self::Plan(options) => options.json,
             Self::Apply(options) => options.json,
             Self::Destroy(options) => options.json,

@@ -4,6 +4,7 @@ pub(crate) mod completions;
 pub(crate) mod docs;
 pub(crate) mod explain;
 pub(crate) mod format;
+pub(crate) mod images;
 pub(crate) mod init;
 pub(crate) mod monitoring;
 pub(crate) mod rbac;

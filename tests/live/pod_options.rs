@@ -100,3 +100,64 @@ fn patch_converges_beside_injected_sidecars() {
     }
     stage.tsinfra(&["destroy", "--auto-approve"]);
 }
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn each_engine_passes_its_pod_security_level() {
+    let stage = KubernetesEnv::enter("levels");
+    for level in ["baseline", "restricted"] {
+        namespace(&stage, &format!("levels-{level}"), level);
+    }
+    let is_admitted = |level: &str, text: &str| {
+        stage.write("stack.toml", &text.replace("NAME", &format!("levels-{level}")));
+        let run = stage.tsinfra(&["plan"]);
+        assert_eq!(
+            run.code == Some(0),
+            !run.unwrapped().contains("violates PodSecurity"),
+            "{}",
+            run.text
+        );
+        run.code == Some(0)
+    };
+    let iotdb = small_stack("NAME", 1);
+    assert!(is_admitted("restricted", &format!("{iotdb}\n{PATCH}")));
+    let (head, _) = iotdb.split_once("[cluster.db]").expect("a cluster");
+    for (engine, version) in [("tdengine", "3.3.7.5"), ("kaiwudb", "3.0.0")] {
+        let stack = |keys: &str| {
+            format!(
+                "{head}[cluster.db]\nengine = '{engine}'\nversion = '{version}'\n{keys}\n\
+                 pool.data = {{ role = 'mixed', nodes = 3, storage = {{ tier = 'disk', size = '5Gi' }} }}"
+            )
+        };
+        assert!(is_admitted("baseline", &stack("pod.seccomp = false")), "{engine}");
+        assert!(!is_admitted("restricted", &stack("")), "{engine}");
+        let own_image = stack("image.repository = 'plant/non-root'\npod.user = 1000");
+        assert!(is_admitted("restricted", &own_image), "{engine}");
+    }
+}
+
+/// The wishes of a typical Helm values file, in a namespace that enforces `restricted`.
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn resources_log_volume_and_time_zone_converge() {
+    const NAME: &str = "values";
+    let stage = KubernetesEnv::enter(NAME);
+    namespace(&stage, NAME, "restricted");
+    let bounds = "requests = { cpu = 0.5, memory = '2Gi' }, limits = { memory = '4Gi', ephemeral_storage = '1Gi' }";
+    let text = small_stack(NAME, 1)
+        .replace("[cluster.db]", "[cluster.db]\ntimezone = 'Europe/Lisbon'")
+        .replace("cpu = \"1\", memory = \"4Gi\"", bounds)
+        .replace("size = \"20Gi\"", "size = '20Gi', logs = { tier = 'disk', size = '4Gi' }");
+    let pod = apply(&stage, NAME, &text);
+    let database = tsinfra::k8s::views::PodView(&pod).main_container().expect("the database");
+    assert_eq!(database.variable("TZ").and_then(|it| it.value()), Some("Europe/Lisbon"));
+    assert_eq!(
+        (database.resource("requests", "cpu"), database.resource("limits", "cpu")),
+        (Some("500m"), None)
+    );
+    assert!(
+        tsinfra::k8s::views::PodView(&pod).claim_names().any(|it| it == "logs-db-data-0"),
+        "{pod}"
+    );
+    stage.tsinfra(&["destroy", "--auto-approve"]);
+}

@@ -1,4 +1,4 @@
-//! Fetches modules from a real OCI registry on loopback.
+//! Fetches modules from, and checks images in, a real OCI registry on loopback.
 
 use std::fs;
 use std::net::{TcpListener, TcpStream};
@@ -109,4 +109,36 @@ fn registry_module_is_cached_and_pinned() {
     let (code, text) = validate();
     assert_eq!(code, Some(1), "{text}");
     assert!(text.contains("cannot read module `site`: "), "{text}");
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn image_check_separates_missing_from_unreachable() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let at = folder.path();
+    let registry = Registry::start(at);
+    registry.push("");
+    let address = registry.address.clone();
+    let check = |repository: &str, tag: &str| {
+        let stack = crate::harness::small_stack("plant", 1)
+            .replace("[stack]", &format!("[stack]\nregistry = '{address}'"))
+            .replace(
+                "[cluster.db]",
+                &format!("[cluster.db]\nimage = {{ repository = '{repository}', tag = '{tag}' }}"),
+            );
+        fs::write(at.join("stack.toml"), stack).expect("written");
+        let mut program = Command::new(env!("CARGO_BIN_EXE_tsinfra"));
+        program.args(["images", "--check", "--json"]).current_dir(at).env("DOCKER_CONFIG", at);
+        let output = program.output().expect("the binary starts");
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        let image = &report["images"][0];
+        assert_eq!(image["image"], format!("{address}/{repository}:{tag}"), "{report}");
+        assert_eq!(image["sources"][0], format!("{repository}:{tag}"));
+        (output.status.code(), image["status"].as_str().expect("a status").to_owned())
+    };
+    assert_eq!(check("sets/ha", "1.0"), (Some(0), "found".to_owned()));
+    assert_eq!(check("sets/ha", "2.0"), (Some(2), "missing".to_owned()));
+    assert_eq!(check("sets/other", "1.0"), (Some(2), "missing".to_owned()));
+    drop(registry);
+    assert_eq!(check("sets/ha", "1.0"), (Some(1), "unknown".to_owned()));
 }

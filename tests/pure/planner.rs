@@ -45,6 +45,7 @@ mod concurrent_changes;
 mod network;
 mod ownership;
 mod pages;
+mod pod_options;
 mod pod_patch;
 mod preparing;
 mod reasons;

@@ -111,6 +111,7 @@ fn claim_problems(pool: &DesiredPool, observed: &Observed) -> Vec<HealthProblem>
     });
     let terminating = claims.filter(|(pod, claim)| {
         observed.objects.get(claim).is_some_and(LiveObject::is_terminating)
+            && !pool.names.is_log_claim(claim)
             && observed.objects.get(pod).is_some_and(|pod| pod.is_ready() && !pod.is_terminating())
     });
     let problems = terminating.map(|(pod, claim)| {

@@ -1,5 +1,7 @@
 //! Builds a pool's pod template from the database engine's container settings and the user's pod settings.
 
+pub(super) mod capabilities;
+pub mod images;
 pub(super) mod patch;
 
 use db_engine::workload::{EnvValue, PersistentDir, Probe, ProbeCheck, Workload};
@@ -9,7 +11,8 @@ use super::services::metrics;
 use super::{certificates, labels, secret_settings};
 use crate::k8s::object::ANNOTATION_CONTAINER;
 use crate::names::ResourceNames;
-use crate::stack::{Cluster, PodIdentity, Pool, Stack, Toleration};
+use crate::stack::quantity::Quantity;
+use crate::stack::{Cluster, PodOptions, Pool, Stack, Toleration};
 
 const CERTIFICATES: &str = "certificates";
 
@@ -43,7 +46,7 @@ pub fn template(
         // Service environment variables could override the engine's configuration.
         "enableServiceLinks": false,
         "terminationGracePeriodSeconds": pool.grace_seconds.max(workload.grace_seconds),
-        "securityContext": pod_security(workload, &pool.pod.identity),
+        "securityContext": pod_security(workload, &pool.pod),
         "topologySpreadConstraints": [{
             "maxSkew": 1,
             "topologyKey": "kubernetes.io/hostname",
@@ -95,8 +98,11 @@ fn toleration(toleration: &Toleration) -> Value {
     Value::Object(map)
 }
 
-fn pod_security(workload: &Workload, identity: &PodIdentity) -> Value {
-    let mut security = json!({ "seccompProfile": { "type": "RuntimeDefault" } });
+fn pod_security(workload: &Workload, pod: &PodOptions) -> Value {
+    let (identity, mut security) = (&pod.identity, json!({}));
+    if pod.seccomp != Some(false) {
+        security["seccompProfile"] = json!({ "type": "RuntimeDefault" });
+    }
     let user = identity.user_id(workload.user_id);
     if let Some(user) = user {
         security["runAsUser"] = json!(user);
@@ -138,13 +144,16 @@ fn with_image(mut container: Value, cluster: &Cluster, workload: &Workload) -> V
 }
 
 fn resources(pool: &Pool) -> Value {
-    let amount = json!({ "cpu": pool.cpu.to_string(), "memory": pool.memory.to_string() });
-    let mut resources = json!({ "requests": amount, "limits": amount });
-    // No limit: the kubelet would evict a member whose logs exceed it.
-    if let Some(size) = pool.ephemeral_storage {
-        resources["requests"]["ephemeral-storage"] = json!(size.to_string());
-    }
-    resources
+    let amounts = |amounts: [Option<Quantity>; 3]| -> Map<String, Value> {
+        let named = ["cpu", "memory", "ephemeral-storage"].into_iter().zip(amounts);
+        named.filter_map(|(name, it)| Some((name.to_owned(), json!(it?.to_string())))).collect()
+    };
+    let (cpu, memory) = pool.requests();
+    let cpu_limit = (!pool.bounds.is_cpu_unlimited).then_some(pool.cpu);
+    json!({
+        "requests": amounts([Some(cpu), Some(memory), pool.ephemeral_storage]),
+        "limits": amounts([cpu_limit, Some(pool.memory), pool.bounds.ephemeral_limit]),
+    })
 }
 
 fn container(cluster: &Cluster, pool: &Pool, names: &ResourceNames, workload: &Workload) -> Value {
@@ -229,7 +238,10 @@ fn env(cluster: &Cluster, pool: &Pool, workload: &Workload) -> Vec<Value> {
     let from_secrets = secrets.iter().map(|(name, it)| {
         json!({ "name": name, "valueFrom": { "secretKeyRef": { "name": it.secret, "key": it.key } } })
     });
-    own.chain(from_secrets).collect()
+    // An engine with a time zone setting derives the variable itself.
+    let zone =
+        cluster.timezone.as_ref().filter(|_| workload.env.iter().all(|(name, _)| name != "TZ"));
+    own.chain(from_secrets).chain(zone.map(|zone| json!({ "name": "TZ", "value": zone }))).collect()
 }
 
 fn volumes(stack: &Stack, cluster: &Cluster, workload: &Workload) -> Vec<Value> {

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::labels;
+use super::pod::images;
 use crate::k8s::fields::hex;
 use crate::k8s::object::{Kind, LABEL_HOSTNAME, ObjectKey};
 use crate::k8s::views::VolumeView;
@@ -209,7 +210,7 @@ impl HelperTask<'_> {
         let resources = json!({ "cpu": "50m", "memory": "32Mi" });
         json!({
             "name": self.task,
-            "image": stack.helper_image,
+            "image": images::resolve(stack, &stack.helper_image),
             "command": ["sh", "-c", self.script, self.task, MOUNT_PATH, TERMINATION_LOG],
             "resources": { "requests": resources, "limits": resources },
             "terminationMessagePolicy": "FallbackToLogsOnError",

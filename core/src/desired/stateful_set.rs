@@ -46,7 +46,10 @@ pub fn object(
     if workload.certificates.is_some() {
         certificates::mount::annotate(&mut template, stack, observed, (cluster, &key));
     }
+    pod::capabilities::drop_all(&mut template, observed, &key);
     let patch_conflicts = pod::patch::apply(&mut template, pool, workload.container);
+    pod::images::redirect(stack, &mut template);
+    let images = Vec::from_iter(pod::images::of_template(&template)).join(", ");
     let mut manifest = json!({
         "apiVersion": Kind::StatefulSet.api_version(),
         "kind": Kind::StatefulSet.as_str(),
@@ -82,10 +85,9 @@ pub fn object(
         format!("{}{purpose} on tier `{}`", storage.size, tier.name())
     });
     let summary = format!(
-        "{}, {} each, {}",
+        "{}, {} each, {images}",
         count(pool.nodes as usize, workload.title),
         volumes.collect::<Vec<_>>().join(" and "),
-        pod::image(cluster, &workload),
     );
     let mut manifest = match seed::temporary_seed_address(stack, observed, (cluster, pool), &key) {
         Some(other) => {

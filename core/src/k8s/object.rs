@@ -39,11 +39,12 @@ pub const ANNOTATION_PROTECT: &str = "tsinfra.dev/protect";
 /// Annotation: the current stack address of a cluster, pool or tier that was renamed after its objects were created.
 pub const ANNOTATION_CURRENT_ADDRESS: &str = "tsinfra.dev/called";
 
-/// Returns the name of the StatefulSet annotation that records the new name of the storage tier for data or for the WAL.
+/// Returns the name of the StatefulSet annotation that records the new name of the storage tier of a volume.
 pub const fn tier_address_annotation(content: VolumeContent) -> &'static str {
     match content {
         VolumeContent::Data => "tsinfra.dev/tier-called",
         VolumeContent::Wal => "tsinfra.dev/wal-tier-called",
+        VolumeContent::Logs => "tsinfra.dev/logs-tier-called",
     }
 }
 

@@ -93,10 +93,19 @@ fn write_stack(stack: &Stack, page: &mut TextBuffer) {
     if stack.cluster_domain != "cluster.local" {
         page.line(1, &format!("Kubernetes cluster domain: {}", stack.cluster_domain));
     }
+    if let Some(registry) = &stack.registry {
+        page.line(1, &format!("all images are pulled from {registry}"));
+    }
     let has_helpers = |tier: &Tier| tier.prepare.is_some() || tier.recycle == Recycle::Scrub;
     if stack.storage.values().any(has_helpers) {
         let identity_text = runs_as(None, &stack.helper_pod);
-        page.line(1, &format!("helper Jobs: {}, {identity_text}", stack.helper_image));
+        page.line(
+            1,
+            &format!(
+                "helper Jobs: {}, {identity_text}",
+                pod::images::resolve(stack, &stack.helper_image)
+            ),
+        );
     }
     for moved in &stack.moved {
         page.line(1, &format!("`{}` was renamed from `{}`", moved.to, moved.from));
@@ -220,6 +229,9 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     if let Some(spread) = cluster.spread {
         page.line(1, &format!("spread: {}", spread.as_str()));
     }
+    if let Some(zone) = &cluster.timezone {
+        page.line(1, &format!("time zone: {zone}"));
+    }
     if let Some(speed) = &cluster.migration_speed {
         page.line(1, &format!("region migration limit: {speed} per second"));
     }
@@ -250,7 +262,7 @@ fn describe_pool(stack: &Stack, cluster: &Cluster, pool: &Pool, workload: &Workl
         pool.cpu,
         pool.memory,
         volumes.collect::<Vec<_>>().join(" and "),
-        image(cluster, workload),
+        image(stack, cluster, workload),
         runs_as(workload.user_id, &pool.pod.identity),
         seconds(pool.ready_within_seconds),
         seconds(pool.grace_seconds.max(workload.grace_seconds).unsigned_abs()),
@@ -258,8 +270,8 @@ fn describe_pool(stack: &Stack, cluster: &Cluster, pool: &Pool, workload: &Workl
 }
 
 /// Formats the image, with its pull policy and pull Secrets if they are set.
-fn image(cluster: &Cluster, workload: &Workload) -> String {
-    let mut text = pod::image(cluster, workload);
+fn image(stack: &Stack, cluster: &Cluster, workload: &Workload) -> String {
+    let mut text = pod::images::resolve(stack, &pod::image(cluster, workload));
     if let Some(policy) = &cluster.image.pull_policy {
         let _ = write!(text, " (pull policy {policy})");
     }
@@ -287,13 +299,25 @@ fn runs_as(image_user: Option<i64>, identity: &PodIdentity) -> String {
 
 /// Writes a pool's non-default options.
 fn write_pool(pool: &Pool, page: &mut TextBuffer) {
-    let options = &pool.pod;
+    let (options, (cpu, memory)) = (&pool.pod, pool.requests());
+    if (cpu, memory) != (pool.cpu, pool.memory) {
+        page.line(2, &format!("requests {cpu} CPU and {memory} memory"));
+    }
+    if pool.bounds.is_cpu_unlimited {
+        page.line(2, "no CPU limit");
+    }
+    if let Some(size) = pool.bounds.ephemeral_limit {
+        page.line(2, &format!("ephemeral storage limit {size}"));
+    }
     page.pairs(2, "node selector", &options.node_selector);
     for toleration in &options.tolerations {
         page.line(2, &format!("tolerates {}", taint(toleration)));
     }
     if let Some(class) = &options.priority_class {
         page.line(2, &format!("priority class `{class}`"));
+    }
+    if options.seccomp == Some(false) {
+        page.line(2, "no seccomp profile");
     }
     page.pairs(2, "labels", &options.labels);
     page.pairs(2, "annotations", &options.annotations);

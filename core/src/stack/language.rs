@@ -24,7 +24,7 @@ pub use lookup::{KeyEntry, entries, find_by_path, normalize_name, search};
 pub use schema::schema;
 pub use topics::{TOPICS, Topic, topic};
 
-pub(super) const STACK: [Key; 7] = [
+pub(super) const STACK: [Key; 8] = [
     Key::new(
         "name",
         ValueType::Text,
@@ -53,6 +53,14 @@ pub(super) const STACK: [Key; 7] = [
     )
     .default("any directory")
     .example("[\"/mnt/iotdb\"]"),
+    Key::new(
+        "registry",
+        ValueType::Text,
+        "A mirror from which to pull every image, including sidecars and `helper_image`. The mirror replaces each image's \
+         own registry, and the rest of the name stays the same. A change causes a rolling restart.",
+    )
+    .default("each image's own registry")
+    .example("\"registry.plant.local\""),
     Key::new(
         "helper_image",
         ValueType::Text,

@@ -35,6 +35,8 @@ pub struct Stack {
     /// The image, with its tag, of the Jobs that prepare and wipe local volume directories. Defaults to [`HELPER_IMAGE`].
     pub helper_image: String,
     pub helper_pod: PodIdentity,
+    /// The mirror that replaces the registry of every image: a host, with an optional port and path.
+    pub registry: Option<String>,
     pub target: Target,
     pub storage: BTreeMap<String, Tier>,
     pub clusters: BTreeMap<String, Cluster>,
@@ -265,6 +267,8 @@ pub struct Cluster {
     pub settings: BTreeMap<String, String>,
     /// Settings whose values come from Secrets.
     pub secret_settings: BTreeMap<String, SecretKey>,
+    /// The IANA time zone of the database containers, or `None` for the engine's default.
+    pub timezone: Option<String>,
     pub pools: BTreeMap<String, Pool>,
     pub expose: Expose,
     pub metrics: Option<network::Metrics>,
@@ -339,6 +343,8 @@ pub struct PodOptions {
     /// Extra annotations of the pods. They do not apply to the StatefulSet, whose annotations tsinfra manages.
     pub annotations: BTreeMap<String, String>,
     pub identity: PodIdentity,
+    /// Whether the pods request the `RuntimeDefault` seccomp profile. `None` means that they do.
+    pub seccomp: Option<bool>,
     pub patch: pod_patch::PodPatch,
 }
 
@@ -365,12 +371,13 @@ pub struct Pool {
     pub data: Storage,
     /// The volumes that each pod has in addition to its data volume, such as the WAL volume.
     pub separate_volumes: BTreeMap<VolumeContent, Storage>,
-    /// CPUs of one member (request and limit).
+    /// The CPU limit of one member, or its request if it has no limit.
     pub cpu: Quantity,
-    /// Memory of one member (request and limit).
+    /// The memory limit of one member.
     pub memory: Quantity,
     /// Ephemeral storage that one member requests, for its logs and temporary files.
     pub ephemeral_storage: Option<Quantity>,
+    pub bounds: ResourceBounds,
     /// The policy for redistributing existing data to new members.
     pub scale_out: ScaleOut,
     pub settings: BTreeMap<String, String>,
@@ -382,6 +389,15 @@ pub struct Pool {
     pub grace_seconds: i64,
     /// The timeout for one member to become ready, in seconds.
     pub ready_within_seconds: u64,
+}
+
+/// The requests and limits of a member that differ from the short form of `resources`, in which requests equal limits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ResourceBounds {
+    pub cpu_request: Option<Quantity>,
+    pub memory_request: Option<Quantity>,
+    pub is_cpu_unlimited: bool,
+    pub ephemeral_limit: Option<Quantity>,
 }
 
 /// The storage tier and size of a volume that each pod in a pool gets.
@@ -446,9 +462,17 @@ impl Pool {
         std::iter::once(&mut self.data).chain(self.separate_volumes.values_mut())
     }
 
+    /// Returns the CPUs and the memory that the database container requests.
+    pub fn requests(&self) -> (Quantity, Quantity) {
+        (
+            self.bounds.cpu_request.unwrap_or(self.cpu),
+            self.bounds.memory_request.unwrap_or(self.memory),
+        )
+    }
+
     /// Returns the millicores and the bytes of memory that each pod requests, including its sidecars.
     pub fn pod_requests(&self) -> (u64, u64) {
-        let (cpu, memory) = (self.cpu, self.memory);
+        let (cpu, memory) = self.requests();
         (
             self.pod.patch.pod_request("cpu", cpu.milli(), Quantity::milli),
             self.pod.patch.pod_request("memory", memory.bytes(), Quantity::bytes),

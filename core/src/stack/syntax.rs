@@ -15,6 +15,7 @@ pub mod requires;
 mod hints;
 mod storage;
 mod tls;
+mod timezone;
 pub(super) mod parse_errors;
 
 use std::borrow::Cow;
@@ -73,6 +74,7 @@ fn read_header(root: &TomlTable<'_>, findings: &mut ErrorLog) -> Stack {
         paths: Vec::new(),
         helper_image: HELPER_IMAGE.to_owned(),
         helper_pod: Default::default(),
+        registry: None,
         target: Target::Sandbox,
         storage: Default::default(),
         clusters: Default::default(),
@@ -122,6 +124,10 @@ fn read_header(root: &TomlTable<'_>, findings: &mut ErrorLog) -> Stack {
     }
     if let Some(paths) = table.get("paths", findings) {
         stack.paths = storage::read_paths(&paths, findings);
+    }
+    if let Some(value) = table.get("registry", findings) {
+        stack.registry =
+            value.validated_text("registry", cluster::registry, cluster::REGISTRY_HELP, findings);
     }
     if let Some(image) = table.get("helper_image", findings)
         && let Some(image) =

@@ -1,4 +1,4 @@
-//! Separate volumes for IoTDB members. Only a DataNode's write-ahead log (WAL) can have one.
+//! Separate volumes for IoTDB members. Apart from the log files, only a DataNode's write-ahead log (WAL) can have one.
 //!
 //! Sources, in apache/iotdb under `iotdb-core/datanode/src/main/java/org/apache/iotdb/db/conf`:
 //! - `IoTDBConfig.java` at 00111da3: relative directories resolve against `IOTDB_HOME`; absolute ones are used as is.
@@ -30,7 +30,7 @@ pub fn check(
     settings: &BTreeMap<String, String>,
 ) -> Result<(), Unsupported> {
     match content {
-        VolumeContent::Data => Ok(()),
+        VolumeContent::Data | VolumeContent::Logs => Ok(()),
         VolumeContent::Wal if role == Role::Control => Err(Unsupported::new(
             "ConfigNodes do not support a separate volume for the write-ahead log",
             "remove `wal`. A ConfigNode's log is small and is stored on its data volume",

@@ -61,6 +61,8 @@ pub(super) const WAL_BUFFER_SIZE: &str = "wal_buffer_size_in_byte";
 const DATA_DIR: PersistentDir =
     PersistentDir { content: VolumeContent::Data, sub_path: "data", mount_path: "/iotdb/data" };
 
+const LOG_DIR: &str = "/iotdb/logs";
+
 /// The setting that limits the rows of a REST response.
 pub(super) const ROW_LIMIT: &str = "rest_query_default_row_size_limit";
 
@@ -109,7 +111,7 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         readiness: ready(3),
         liveness: tcp(kind.liveness_port, 10, 6),
         persistent_dirs: persistent_dirs(pool),
-        scratch_dirs: vec![("conf", "/iotdb/conf"), ("logs", "/iotdb/logs"), ("tmp", "/tmp")],
+        scratch_dirs: vec![("conf", "/iotdb/conf"), ("logs", LOG_DIR), ("tmp", "/tmp")],
         certificates: serves_tls.then_some(tls::DIRECTORY),
         init_container: Some(prepare(&kind, memory, records_stops)),
         // The start script execs the JVM, which receives the signal directly.
@@ -119,6 +121,7 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         client_ports: if pool.role.serves_clients() { vec!["client"] } else { Vec::new() },
         topology_port: (pool.role != Role::Control).then_some(REST_PORT),
     }
+    .with_log_volume(pool, LOG_DIR)
 }
 
 fn persistent_dirs(pool: &PoolSpec) -> Vec<PersistentDir> {

@@ -18,6 +18,9 @@ pub const HTTP_PORT: u16 = 8080;
 /// The termination grace period, as in cockroachdb/helm-charts at a26cc90. A stopping node needs time to transfer its leases.
 const GRACE_SECONDS: i64 = 300;
 
+/// The mount path of the log volume. Without that volume, the logs are in the store.
+const LOG_DIR: &str = "/var/log/database";
+
 /// The number of `--join` addresses. With three, a node can still join while two of those nodes are down.
 const SEED_COUNT: u32 = 3;
 
@@ -66,6 +69,7 @@ pub fn workload(
         client_ports: if pool.role.serves_clients() { vec!["client", "http"] } else { Vec::new() },
         topology_port: Some(PORT),
     }
+    .with_log_volume(pool, LOG_DIR)
 }
 
 fn environment(
@@ -103,6 +107,10 @@ fn command(
         format!("--advertise-addr=$({host}):{PORT}"),
     ];
     let brpc = program.brpc_port.map(|port| format!("--brpc-addr=:{port}"));
+    let logs = pool
+        .separate_volumes
+        .contains(&VolumeContent::Logs)
+        .then(|| format!("--log-dir={LOG_DIR}"));
     let end = [
         format!("--http-addr=0.0.0.0:{HTTP_PORT}"),
         format!("--store={}", program.store),
@@ -116,7 +124,7 @@ fn command(
     let locality = pool.role == Role::Compute;
     let locality = locality.then(|| format!("--locality=$({})", program.locality_variable));
     let start = [program.path, "start"].map(str::to_owned).into_iter();
-    start.chain(begin).chain(brpc).chain(end).chain(locality).collect()
+    start.chain(begin).chain(brpc).chain(logs).chain(end).chain(locality).collect()
 }
 
 /// The `--join` addresses: the first three pods of the seed pool, derived from pod 0's address. Listing a pod that does not exist

@@ -33,6 +33,8 @@ pub const FIRST_ENDPOINT: &str = "TAOS_FIRST_EP";
 /// The environment variable for the ID of an existing cluster. If it is set, the start script never bootstraps.
 pub const CLUSTER_ID: &str = "TSINFRA_CLUSTER_ID";
 
+const LOG_DIR: &str = "/var/log/taos";
+
 /// The pod's termination grace period in seconds. A recorded shutdown took up to 6 s with only a few kilobytes of data.
 const GRACE_SECONDS: i64 = 180;
 
@@ -61,7 +63,7 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
             sub_path: "data",
             mount_path: "/var/lib/taos",
         }],
-        scratch_dirs: vec![("logs", "/var/log/taos")],
+        scratch_dirs: vec![("logs", LOG_DIR)],
         certificates: None,
         init_container: None,
         pre_stop: None,
@@ -74,6 +76,7 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         },
         topology_port: Some(REST_PORT),
     }
+    .with_log_volume(pool, LOG_DIR)
 }
 
 /// Returns an exec probe. Each run starts a client process, so it needs a longer timeout than a TCP probe.

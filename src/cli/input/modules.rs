@@ -1,6 +1,7 @@
 //! Fetches and caches remote modules from OCI registries and git repositories, at the digests that `tsinfra.lock` pins.
 
 mod git;
+pub(crate) mod images;
 mod lock;
 mod login;
 mod registry;

@@ -144,3 +144,43 @@ fn helm_keys_lead_to_stack_keys() {
         assert_error(&in_pool(line), place, words);
     }
 }
+
+#[test]
+fn errors_in_resources_have_a_place() {
+    for (keys, place, words) in [
+        ("requests.cpu = 3, limits.cpu = 2", "3", "exceeds the limit of 2"),
+        ("memory = '8Gi', requests.memory = '4Gi'", "memory = '8", "set twice"),
+        ("limits.memory = '100Mi'", "'100Mi'", "not enough"),
+        ("limits.ephemeral-storage = '1Gi'", "ephemeral-", "did you mean `ephemeral_storage`?"),
+    ] {
+        assert_error(&in_pool(&format!("resources = {{ {keys} }}")), place, words);
+    }
+}
+
+#[test]
+fn time_zones_and_registries_are_validated() {
+    for (line, place, words) in [
+        ("timezone = 'asia/shanghai'", "'asia", "did you mean `Asia/Shanghai`?"),
+        ("timezone = 'Lisbon'", "'Lisbon", "did you mean `Europe/Lisbon`?"),
+        ("timezone = 'Europe/Lisbom'", "'Europe", "did you mean `Europe/Lisbon`?"),
+        ("timezone = 'GMT+8'", "'GMT", "IANA"),
+        ("iotdb.settings.TZ = 'Europe/Lisbon'", "TZ", "set `timezone` in `[cluster.db]`"),
+    ] {
+        assert_error(&in_cluster(line), place, words);
+    }
+    let both = in_cluster("timezone = 'UTC'\ntdengine.settings.timezone = 'Asia/Tokyo'");
+    assert_error(
+        &both.replace("iotdb", "tdengine").replace("2.0.5", "3.3.7.5"),
+        "'UTC'",
+        "conflicts",
+    );
+    for (registry, words) in
+        [("https://a.local", "scheme"), ("mirror", "Docker Hub"), ("a.local/", "empty")]
+    {
+        assert_error(
+            &BASE.replace("[stack]", &format!("[stack]\nregistry = '{registry}'")),
+            "'",
+            words,
+        );
+    }
+}

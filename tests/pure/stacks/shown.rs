@@ -59,6 +59,7 @@ connect = { url = "http://gate.example:18080" }
 migration_speed = "17Mi"
 durability = "async"
 spread = "zone"
+timezone = "Europe/Lisbon"
 
 [cluster.history.iotdb]
 schema_replication = 2
@@ -89,6 +90,8 @@ annotations = { note = "note-annotation" }
 user = 2001
 group = 2002
 service_account = "data-account"
+seccomp = false
+patch.spec.schedulerName = "own-scheduler"
 
 [cluster.history.expose]
 kind = "node-port"
@@ -108,14 +111,21 @@ keep = "444d"
 [cluster.power.pool.data]
 role = "mixed"
 nodes = 3
-storage = { tier = "made", size = "31Gi" }
+storage = { tier = "made", size = "31Gi", logs = { tier = "made", size = "3Gi" } }
+resources = { requests = { cpu = "750m" }, limits = { ephemeral_storage = "13Gi" } }
 
 [[moved]]
 from = "storage.old-name"
 to = "storage.cloud"
 "#;
 
-const EXPECTED: [&str; 69] = [
+const EXPECTED: [&str; 75] = [
+    "Europe/Lisbon",
+    "no seccomp profile",
+    "own-scheduler",
+    "3Gi for the logs",
+    "no CPU limit",
+    "ephemeral storage limit 13Gi",
     "`plant`",
     "`hall`",
     "domain.example",

@@ -13,7 +13,7 @@ const DIGEST_LENGTH: usize = 16;
 
 /// Patches a complete pod template. `container` is the engine's name for the database container. Returns the paths of the fields
 /// that tsinfra sets and the patch may not change. If there are any, the template stays unchanged.
-pub fn apply(template: &mut Value, pool: &Pool, container: &str) -> Vec<String> {
+pub(in crate::desired) fn apply(template: &mut Value, pool: &Pool, container: &str) -> Vec<String> {
     let Some(spec) = pool.pod.patch.for_container(container) else { return Vec::new() };
     let mut patch = json!({ "spec": spec });
     // An adopted pool can have its own name for the database container.
@@ -25,9 +25,6 @@ pub fn apply(template: &mut Value, pool: &Pool, container: &str) -> Vec<String> 
     let Some(spec) = pod_patch::merge(&template["spec"], &patch["spec"]) else {
         return vec![".spec".to_owned()];
     };
-    if spec == template["spec"] {
-        return Vec::new();
-    }
     let mut patched = json!({ "metadata": template["metadata"], "spec": spec });
     let changed = fields::mismatched_fields(template, &patched).into_iter();
     let reserved: Vec<String> = changed.filter(|path| !is_adjustable(path)).collect();

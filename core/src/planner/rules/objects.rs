@@ -16,3 +16,4 @@ pub mod state_size;
 pub mod copied;
 pub mod forgotten_inputs;
 pub mod pod_patch;
+pub mod job_images;

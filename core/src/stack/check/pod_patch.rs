@@ -97,7 +97,11 @@ fn check_cluster(cluster: &Cluster, findings: &mut ErrorLog) {
 
 /// Returns a pool's workload without the cluster's addresses and options. The planner also checks the real pod template.
 fn workload(cluster: &Cluster, pool: &Pool) -> Workload {
-    let spec = ClusterSpec { version: cluster.version.clone(), ..ClusterSpec::default() };
+    let spec = ClusterSpec {
+        version: cluster.version.clone(),
+        serves_tls: cluster.tls.is_some(),
+        ..ClusterSpec::default()
+    };
     let pool = PoolSpec {
         role: pool.role,
         memory_bytes: pool.memory.bytes(),

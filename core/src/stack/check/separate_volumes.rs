@@ -75,6 +75,12 @@ fn check_same_lifecycle(stack: &Stack, tier_use: &TierUse<'_>, findings: &mut Er
     } else {
         return;
     };
+    let help = match tier_use.content {
+        VolumeContent::Logs => {
+            "tsinfra moves, retains and deletes a member's volumes together. Use tiers with the same `kind` and `reclaim`"
+        }
+        _ => help,
+    };
     let [separate_label, data_label] = label;
     let error = StackError::new(message)
         .label(

@@ -186,7 +186,15 @@ fn check_settings(
         let mut path = path.to_vec();
         path.push(name);
         let managed = reserved.iter().find(|(word, _)| word.eq_ignore_ascii_case(name));
-        if let Some((word, fix)) = managed {
+        if name == "TZ" {
+            let error = StackError::new("`TZ` is an environment variable, not a database setting")
+                .label(findings.key_span(&path), "not a setting")
+                .help(format!(
+                    "remove `TZ`, and set `timezone` in `[cluster.{}]` instead",
+                    cluster.name
+                ));
+            findings.report_conflict(error);
+        } else if let Some((word, fix)) = managed {
             let error = StackError::new(format!("setting `{word}` is managed by tsinfra"))
                 .label(findings.key_span(&path), "reserved")
                 .help(format!("remove this setting; {fix}"));

@@ -346,8 +346,15 @@ fn report_too_few(
                 "tier {} has only {available}, but the members that use it need {requested}",
                 quoted(tier)
             ),
-            "a member's data and its write-ahead log each need their own volume. Declare more volumes, or reduce \
-             `nodes`",
+            match uses.iter().any(|tier_use| tier_use.content == VolumeContent::Logs) {
+                true => {
+                    "a member's logs need their own volume. Declare more volumes, or reduce `nodes`"
+                }
+                false => {
+                    "a member's data and its write-ahead log each need their own volume. Declare more volumes, or reduce \
+             `nodes`"
+                }
+            },
         ),
     };
     let mut error = StackError::new(message);

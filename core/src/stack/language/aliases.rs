@@ -26,8 +26,8 @@ pub const ALIASES: [(&str, &[&str]); 23] = [
     ("pool.grace", &["terminationgraceperiodseconds", "terminationgraceperiod", "shutdown"]),
     ("pool.ready_within", &["startup", "startupprobe", "livenessprobe", "readinessprobe", "probe"]),
     ("iotdb.settings", &["config", "extraconfig", "configuration"]),
-    ("tdengine.settings", &["timezone", "tz"]),
-    ("kaiwudb.settings", &["timezone", "tz"]),
+    ("cluster.timezone", &["tz"]),
+    ("stack.registry", &["mirror", "imageregistry", "airgap", "airgapped"]),
     (
         "pod.patch",
         &["podtemplate", "podspec", "sidecar", "sidecars", "initcontainers", "extravolumes"],

@@ -19,6 +19,7 @@ pub(in crate::stack) fn cluster() -> Vec<Key> {
     COMMON_KEYS
         .into_iter()
         .chain([super::tls::TLS])
+        .chain([pod::TIMEZONE])
         .chain(engine_tables)
         .chain([engine::DATABASES])
         .chain(NESTED_TABLES)

@@ -34,10 +34,20 @@ const SERVICE_ACCOUNT: Key = Key::new(
 .default("the namespace's `default` ServiceAccount")
 .example("\"history\"");
 
+/// A key of the cluster, because all members need the same value.
+pub(super) const TIMEZONE: Key = Key::new(
+    "timezone",
+    ValueType::Text,
+    "The time zone of the database containers (`TZ`), as an IANA name. A change causes a rolling restart. TDengine's time \
+     zone cannot change after the cluster's first start.",
+)
+.default("UTC for TDengine; otherwise the image's time zone")
+.example("\"Asia/Shanghai\"");
+
 /// The identity keys, shared by `pod` and `helper_pod`.
 pub(in crate::stack) const IDENTITY: [Key; 3] = [USER, GROUP, SERVICE_ACCOUNT];
 
-pub(in crate::stack) const POD: [Key; 9] = [
+pub(in crate::stack) const POD: [Key; 10] = [
     Key::new(
         "node_selector",
         ValueType::Pairs,
@@ -61,6 +71,14 @@ pub(in crate::stack) const POD: [Key; 9] = [
     USER,
     GROUP,
     SERVICE_ACCOUNT,
+    Key::new(
+        "seccomp",
+        ValueType::Bool,
+        "If `false`, the pods request no seccomp profile instead of `RuntimeDefault`. OpenShift's `anyuid` SCC requires \
+         `false`, and the `restricted` Pod Security level requires `true`.",
+    )
+    .default("`true`")
+    .example("false"),
     Key::new(
         "patch",
         ValueType::Pairs,

@@ -36,8 +36,9 @@ pub(in crate::stack) const POOL: [Key; 9] = [
     Key::new(
         "resources",
         ValueType::Table(|| RESOURCES.into()),
-        "The CPU and memory of each member. tsinfra sets these values as both the request and the limit, and derives \
-         IoTDB's Java heap size from the memory. A change causes a rolling restart.",
+        "The CPU and memory of each member. `cpu` and `memory` set both the request and the limit; `requests` and `limits` \
+         set them separately. tsinfra derives IoTDB's Java heap size from the memory limit. A change causes a rolling \
+         restart.",
     )
     .default("2 CPUs and 4 GiB; 1 CPU and 2 GiB for a `control` pool")
     .example("{ cpu = \"4\", memory = \"16Gi\" }"),
@@ -84,7 +85,7 @@ pub(in crate::stack) const POOL: [Key; 9] = [
     .example("\"30m\""),
 ];
 
-pub(in crate::stack) const STORAGE: [Key; 3] = [
+pub(in crate::stack) const STORAGE: [Key; 4] = [
     VOLUME[0],
     VOLUME[1],
     Key::new(
@@ -94,6 +95,12 @@ pub(in crate::stack) const STORAGE: [Key; 3] = [
          that store data support this volume.",
     )
     .example("{ tier = \"nvme\", size = \"20Gi\" }"),
+    Key::new(
+        VolumeContent::Logs.as_str(),
+        ValueType::Table(|| VOLUME.into()),
+        "Gives each member a separate volume for its log files, so that the logs outlive the pod.",
+    )
+    .example("{ tier = \"ssd\", size = \"10Gi\" }"),
 ];
 
 pub(in crate::stack) const VOLUME: [Key; 2] = [
@@ -115,7 +122,7 @@ pub(in crate::stack) const VOLUME: [Key; 2] = [
     .example("\"200Gi\""),
 ];
 
-pub(in crate::stack) const RESOURCES: [Key; 3] = [
+pub(in crate::stack) const RESOURCES: [Key; 5] = [
     Key::new("cpu", ValueType::Cpus, "The CPU request and limit of each member.").example("\"4\""),
     Key::new("memory", ValueType::Bytes, "The memory request and limit of each member.")
         .example("\"16Gi\""),
@@ -123,8 +130,48 @@ pub(in crate::stack) const RESOURCES: [Key; 3] = [
         "ephemeral_storage",
         ValueType::Bytes,
         "The ephemeral storage request of each member: node disk space for logs and temporary \
-         files. tsinfra sets no limit.",
+         files. For a limit, use `limits`.",
     )
     .default("no request")
+    .example("\"10Gi\""),
+    Key::new(
+        "requests",
+        ValueType::Table(|| REQUESTS.into()),
+        "The resources that Kubernetes reserves for each member, if they are less than `limits`.",
+    )
+    .default("the same as `limits`")
+    .example("{ cpu = \"2\", memory = \"6Gi\" }"),
+    Key::new(
+        "limits",
+        ValueType::Table(|| LIMITS.into()),
+        "The most resources that each member may use.",
+    )
+    .example("{ cpu = \"6\", memory = \"12Gi\" }"),
+];
+
+pub(in crate::stack) const REQUESTS: [Key; 3] = [
+    Key::new("cpu", ValueType::Cpus, "The CPU request of each member.").example("\"2\""),
+    Key::new("memory", ValueType::Bytes, "The memory request of each member.").example("\"6Gi\""),
+    Key::new(
+        "ephemeral_storage",
+        ValueType::Bytes,
+        "The ephemeral storage request of each member.",
+    )
+    .example("\"2Gi\""),
+];
+
+pub(in crate::stack) const LIMITS: [Key; 3] = [
+    Key::new("cpu", ValueType::Cpus, "The CPU limit of each member.")
+        .default("no limit, if `requests.cpu` is set")
+        .example("\"6\""),
+    Key::new("memory", ValueType::Bytes, "The most memory that each member may use.")
+        .default("`requests.memory`")
+        .example("\"12Gi\""),
+    Key::new(
+        "ephemeral_storage",
+        ValueType::Bytes,
+        "The ephemeral storage limit of each member. The kubelet evicts a pod whose logs and temporary files exceed it.",
+    )
+    .default("no limit")
     .example("\"10Gi\""),
 ];

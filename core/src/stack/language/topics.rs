@@ -160,9 +160,9 @@ pub static TOPICS: [Topic; 24] = [
     Topic {
         title: "time zone",
         terms: &["tz"],
-        description: "Set the time zone in `settings`: `timezone` for TDengine, `cluster.connection.timezone` for KaiwuDB. In \
-                IoTDB, each client sets its own time zone.",
-        page: "stack.md",
+        description: "Set the cluster's `timezone`, such as `timezone = \"Asia/Shanghai\"`. IoTDB and KaiwuDB clients also \
+                have their own time zone for each session.",
+        page: "pods.md",
     },
     Topic {
         title: "environment variables",

@@ -104,6 +104,7 @@ pub(super) fn read(name: String, value: &Value<'_>, findings: &mut ErrorLog) -> 
     }
     // Read this after the pools, because defaults may depend on the number of members.
     engine_tables::read(&table, &mut cluster, findings);
+    super::timezone::read(&table, &mut cluster, findings);
     if let Some(expose) = table.get("expose", findings) {
         cluster.expose = read_expose(&expose, findings);
     }
@@ -135,6 +136,7 @@ fn placeholder(name: String) -> Cluster {
         databases: BTreeMap::new(),
         settings: BTreeMap::new(),
         secret_settings: BTreeMap::new(),
+        timezone: None,
         pools: BTreeMap::new(),
         expose: Expose { kind: ExposeKind::ClusterIp, annotations: BTreeMap::new() },
     }
@@ -284,6 +286,23 @@ pub(super) fn image(text: &str) -> Result<(), String> {
 }
 
 pub(super) const IMAGE_HELP: &str = "use an image with a tag, such as `registry.plant.local/busybox:1.37.0`. The image must contain a shell";
+
+pub(super) const REGISTRY_HELP: &str = "use a host with an optional port and path, such as `registry.plant.local` or `harbor.plant.local:8443/mirror`";
+
+/// Validates the prefix of image names in a registry mirror.
+pub(super) fn registry(text: &str) -> Result<(), String> {
+    if text.contains("://") {
+        return Err("must not have a scheme such as `https://`".to_owned());
+    }
+    let host = text.split('/').next().unwrap_or_default();
+    if !host.contains(['.', ':']) && host != "localhost" {
+        return Err(
+            "the host needs a dot or a port, or container runtimes would pull from Docker Hub"
+                .to_owned(),
+        );
+    }
+    repository(&format!("{text}/image"))
+}
 
 fn repository(text: &str) -> Result<(), String> {
     let is_allowed =

@@ -54,6 +54,7 @@ pub(super) fn read(value: &Value<'_>, findings: &mut ErrorLog) -> PodOptions {
         pod.annotations = read_annotations(&annotations, findings);
     }
     pod.identity = identity::read(&table, findings);
+    pod.seccomp = table.get("seccomp", findings).and_then(|value| value.boolean(findings));
     if let Some(value) = table.get("patch", findings) {
         patch::read(&value, &mut pod, findings);
     }
@@ -68,6 +69,7 @@ pub(super) fn merge(cluster: &PodOptions, pool: PodOptions) -> PodOptions {
         labels,
         annotations,
         identity,
+        seccomp,
         patch,
     } = pool;
     let mut pod = cluster.clone();
@@ -77,6 +79,7 @@ pub(super) fn merge(cluster: &PodOptions, pool: PodOptions) -> PodOptions {
     pod.labels.extend(labels);
     pod.annotations.extend(annotations);
     pod.identity = identity::merge(pod.identity, identity);
+    pod.seccomp = seccomp.or(pod.seccomp);
     patch.layers.into_iter().for_each(|(path, spec)| pod.patch.push(path, spec));
     pod
 }

@@ -1,5 +1,7 @@
 //! Parses `[cluster.NAME.pool.POOL]`: a group of identical members.
 
+mod resources;
+
 use std::collections::BTreeMap;
 
 use db_engine::cluster::{EngineKind, Role, ScaleOut, VolumeContent};
@@ -76,6 +78,7 @@ fn placeholder(name: String, cluster_pod: &PodOptions) -> Pool {
         cpu: Quantity::from_bytes(0),
         memory: Quantity::from_bytes(0),
         ephemeral_storage: None,
+        bounds: Default::default(),
         scale_out: ScaleOut::None,
         settings: BTreeMap::new(),
         secret_settings: BTreeMap::new(),
@@ -153,6 +156,7 @@ fn read_resources(table: &TomlTable<'_>, pool: &mut Pool, findings: &mut ErrorLo
     }
     pool.ephemeral_storage =
         table.get("ephemeral_storage", findings).and_then(|value| value.bytes("10Gi", findings));
+    resources::read(&table, pool, findings);
 }
 
 fn read_timeouts(table: &TomlTable<'_>, pool: &mut Pool, findings: &mut ErrorLog) {

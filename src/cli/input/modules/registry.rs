@@ -79,7 +79,7 @@ fn layer_file_name(layer: &OciDescriptor) -> Option<&str> {
 }
 
 /// Selects plain HTTP for registries on localhost, as Docker does, and HTTPS otherwise.
-fn protocol(reference: &Reference) -> ClientProtocol {
+pub(super) fn protocol(reference: &Reference) -> ClientProtocol {
     let registry = reference.registry();
     let host = registry.rsplit_once(':').map_or(registry, |(host, _)| host);
     match host {

@@ -1,5 +1,6 @@
 //! The PVCs of members, their volumes, and what deleting a PVC does to its data.
 
+use db_engine::cluster::VolumeContent;
 use db_engine::engine::{MemberState, TopologyMember};
 
 use crate::desired::DesiredPool;
@@ -119,7 +120,8 @@ pub fn has_new_volumes(
     pool: &DesiredPool,
     (ordinal, member): (u32, &TopologyMember),
 ) -> bool {
-    let claims = pool.names.claims(&pool.stateful_set, ordinal);
+    let claims =
+        VolumeContent::ESSENTIAL.map(|it| pool.names.claim(&pool.stateful_set, it, ordinal));
     let existing: Vec<(&ObjectKey, &LiveObject)> =
         claims.iter().filter_map(|claim| Some((claim, observed.objects.get(claim)?))).collect();
     let is_without_id =

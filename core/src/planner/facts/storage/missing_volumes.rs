@@ -70,7 +70,7 @@ impl IncompleteMember {
             });
             (claim, live)
         };
-        let all = VolumeContent::ALL.map(existing);
+        let all = VolumeContent::ESSENTIAL.map(existing);
         // Before a pod has run, only the bound volume shows that a PVC is a member's. If no PVC carries a member ID,
         // as after `adopt`, use the database's member list.
         let is_known = all.iter().any(|(_, live)| live.is_some_and(has_member_id));

@@ -50,7 +50,7 @@ fn leftover_volume<'a>(
     claim: &ObjectKey,
     item: &InventoryItem,
 ) -> Option<&'a ObjectKey> {
-    if !item.is_expected() {
+    if !item.is_expected() || input.stack.names.is_log_claim(claim) {
         return None;
     }
     let mut volumes = input.observed.objects.volumes_for(claim);

@@ -158,7 +158,7 @@ impl<'a> StrandedCluster<'a> {
                 Some(volume) if has_declared_class(input, pool, &volume) => current.push(volume),
                 Some(volume) => gaps.push(RebindGap::OtherClass(volume)),
                 None if !candidates.is_empty() => gaps.push(RebindGap::Unproven(candidates)),
-                None if pool.role == Role::Compute => {}
+                None if pool.role == Role::Compute || pool.names.is_log_claim(&claim) => {}
                 None => gaps.push(RebindGap::Missing(claim)),
             }
         }

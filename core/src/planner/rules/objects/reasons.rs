@@ -20,7 +20,9 @@ const VARIABLE: &str = ".env[name=";
 
 /// Maps fragments of StatefulSet field paths to the phrases that describe a change in a plan. Only lowercase environment
 /// variables count as settings, because tsinfra derives the uppercase ones from the pool's resources.
-const TOPICS: [(&str, &str); 20] = [
+const TOPICS: [(&str, &str); 22] = [
+    (".seccompProfile", "a different seccomp profile"),
+    (".env[name=TZ]", "a different time zone"),
     (ANNOTATION_POD_PATCH, "a different `pod.patch`"),
     (ANNOTATION_SPREAD, "a different `spread`"),
     (".template.metadata.labels[\"tsinfra.dev/serves-clients\"]", "a different role"),

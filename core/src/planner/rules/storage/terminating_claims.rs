@@ -11,7 +11,8 @@ use crate::planner::model::pool::PoolModel;
 /// Refuses to restart a pool that has a terminating PVC, because the restart would delete its data.
 pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
     let mut found = Findings::default();
-    let terminating = claims::mounted(input, pool).filter(|(_, claim)| claim.is_terminating());
+    let terminating = claims::mounted(input, pool)
+        .filter(|(key, claim)| claim.is_terminating() && !pool.names.is_log_claim(key));
 
     for (key, _) in terminating {
         let pod = names::ordinal(key)
@@ -37,7 +38,7 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
 pub fn warn_terminating(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
     for (key, claim) in claims::mounted(input, pool) {
-        if claim.is_terminating() {
+        if claim.is_terminating() && !pool.names.is_log_claim(key) {
             let pod = input.stack.names.member_of_claim(key).unwrap_or_default();
             found.note(format!(
                 "Warning: possible data loss. {key} is being deleted, and Kubernetes cannot cancel the deletion. \

@@ -153,7 +153,7 @@ impl PatchCheck<'_> {
         let is_declared = items(self.merged, "volumes").iter().any(|it| name_of(it) == name);
         let is_known = is_declared || self.is_scratch_volume(name) || name == CERTIFICATES;
         if self.is_claim(name) {
-            if VolumeContent::from_name(name).is_some() && mount["readOnly"] != true {
+            if name != VolumeContent::Logs.as_str() && mount["readOnly"] != true {
                 let message = format!("only the database may write to volume {}", quoted(name));
                 self.report(place, message, "add `readOnly = true`");
             }

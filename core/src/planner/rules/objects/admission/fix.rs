@@ -24,6 +24,8 @@ pub fn for_rejection(why: &str, engine: EngineKind, namespace: &str) -> String {
             "relax the pod-security.kubernetes.io/enforce label on namespace `{namespace}`, or use a different \
              `namespace`"
         )
+    } else if mentions(&["seccomp may not be set"]) {
+        "set `pod = { seccomp = false }`, because the ServiceAccount's SCC allows no seccomp profile".to_owned()
     } else if mentions(&["runAsUser", "runAsGroup", "fsGroup", "security context constraint"]) {
         user_id_fix(engine)
     } else if mentions(&["service account", "serviceaccount"]) {
@@ -44,7 +46,8 @@ fn user_id_fix(engine: EngineKind) -> String {
     match driver(engine).info().image_needs_root {
         true => {
             format!(
-                "the image must run as root. Select a ServiceAccount that allows this with {runs_as}"
+                "the image must run as root. Select a ServiceAccount that allows this with {runs_as}. For \
+                 OpenShift's `anyuid` SCC, also set `seccomp = false` in `pod`"
             )
         }
         false => format!(

@@ -1,0 +1,62 @@
+//! Checks whether container images exist in their registries, with the client and the logins that modules use.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use oci_client::client::ClientConfig;
+use oci_client::errors::{OciDistributionError, OciErrorCode};
+use oci_client::{Client, Reference};
+
+use super::{login, registry};
+use crate::wording::with_causes;
+
+/// The timeout for one image. A firewall at an air-gapped site may drop packets instead of rejecting them.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The number of images that are checked at once.
+const CONCURRENT_CHECKS: usize = 8;
+
+/// Returns for each image whether it exists, or the reason why that is unknown.
+pub(crate) fn exist(images: &[&str]) -> Result<Vec<Result<bool, String>>, String> {
+    // This fails harmlessly if a provider is already installed.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| error.to_string())?;
+    let checks = stream::iter(images).map(|image| async {
+        let timed_out = |_| format!("the registry did not respond within {}s", TIMEOUT.as_secs());
+        tokio::time::timeout(TIMEOUT, exists(image)).await.map_err(timed_out)?
+    });
+    let results = runtime.block_on(checks.buffered(CONCURRENT_CHECKS).collect());
+    // A DNS lookup may still be running.
+    runtime.shutdown_background();
+    Ok(results)
+}
+
+async fn exists(image: &str) -> Result<bool, String> {
+    let reference: Reference =
+        image.parse().map_err(|error| format!("invalid image name: {error}"))?;
+    let protocol = registry::protocol(&reference);
+    let auth = login::registry_auth(&reference, protocol.clone()).await?;
+    let client = Client::new(ClientConfig { protocol, ..ClientConfig::default() });
+    let absent = [OciErrorCode::ManifestUnknown, OciErrorCode::NameUnknown, OciErrorCode::NotFound];
+    let host = reference.registry();
+    match client.fetch_manifest_digest(&reference, &auth).await {
+        Ok(_) => Ok(true),
+        // Only a registry's own error code proves absence. A plain 404 may come from a proxy.
+        Err(OciDistributionError::RegistryError { envelope, .. })
+            if envelope.errors.iter().any(|error| absent.contains(&error.code)) =>
+        {
+            Ok(false)
+        }
+        Err(
+            OciDistributionError::UnauthorizedError { .. }
+            | OciDistributionError::AuthenticationFailure(_),
+        ) => Err(format!(
+            "{host} denied access. Check the repository's name, or run `docker login {host}`"
+        )),
+        Err(OciDistributionError::ServerError { code, .. }) => {
+            Err(format!("{host} responded with HTTP status {code}"))
+        }
+        Err(error) => Err(with_causes(&error)),
+    }
+}

@@ -1,0 +1,78 @@
+//! `tsinfra images`: lists the container images of a stack, and checks that they exist.
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use crate::cli::exit::{CommandError, Exit};
+use crate::cli::input::{modules, source};
+use crate::cli::options::{StackArgument, TargetOptions};
+use crate::cli::output::screen::Screen;
+use crate::desired::pod::images;
+use crate::wording::{escape_untrusted, truncate};
+
+pub(crate) const EXAMPLES: &str = "\
+Examples:
+  # List the images, one per line
+  tsinfra images stack.toml
+
+  # Check that the registries have the images
+  tsinfra images stack.toml --check
+
+`--check` connects from this machine, with the credentials that `docker login` stored. It exits with
+code 2 if an image is missing, and with code 1 if a registry is unreachable or denies access.";
+
+/// The maximum length of a registry's error message, in characters.
+const REASON_MAX: usize = 300;
+
+/// Options of `images`.
+#[derive(Debug, Args)]
+pub(crate) struct ImagesOptions {
+    #[command(flatten)]
+    pub(crate) stack: StackArgument,
+    /// Query each image's registry to check that the image exists
+    #[arg(long)]
+    pub(crate) check: bool,
+    /// Print the images as JSON, with their names outside the mirror and the pools that use them
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Prints the images of a stack.
+pub(crate) fn run(
+    options: &ImagesOptions,
+    target: &TargetOptions,
+    screen: &Screen,
+) -> Result<Exit, CommandError> {
+    let all = images::of_stack(&source::stack(&options.stack.stack, target)?.stack);
+    let names: Vec<&str> = all.keys().map(String::as_str).collect();
+    let results = match options.check {
+        true => modules::images::exist(&names).map_err(CommandError::without_help)?,
+        false => Vec::new(),
+    };
+    let mut entries: Vec<Value> = Vec::new();
+    for (index, (name, image)) in all.iter().enumerate() {
+        let (status, reason) = match results.get(index) {
+            None => (None, None),
+            Some(Ok(true)) => (Some("found"), None),
+            Some(Ok(false)) => (Some("missing"), None),
+            Some(Err(reason)) => (Some("unknown"), Some(truncate(reason, REASON_MAX))),
+        };
+        if options.json {
+            entries.push(json!({
+                "image": name, "sources": image.sources, "used_by": image.users, "status": status, "reason": reason,
+            }));
+        } else {
+            let status = status.map(|it| format!("{it:<9}")).unwrap_or_default();
+            let reason = reason.map(|it| format!(": {it}")).unwrap_or_default();
+            screen.line(&escape_untrusted(&format!("{status}{name}{reason}")));
+        }
+    }
+    if options.json {
+        screen.json_pretty(&json!({ "images": entries }));
+    }
+    Ok(match () {
+        () if results.iter().any(Result::is_err) => Exit::Error,
+        () if results.contains(&Ok(false)) => Exit::Changes,
+        () => Exit::Success,
+    })
+}
