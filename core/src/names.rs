@@ -72,6 +72,11 @@ pub fn cluster_prefix(cluster: &str, has_custom_names: bool) -> String {
     if has_custom_names { String::new() } else { conventional_name(cluster, "") }
 }
 
+/// Returns the DNS name of a cluster's client Service.
+pub fn client_host(cluster: &str, namespace: &str, cluster_domain: &str) -> String {
+    format!("{cluster}.{namespace}.svc.{cluster_domain}")
+}
+
 /// Returns the name of the StorageClass that tsinfra creates for a tier.
 pub fn class_name(stack: &str, tier: &str) -> String {
     format!("{stack}-{tier}")

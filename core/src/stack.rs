@@ -83,15 +83,17 @@ pub fn read_with(
     let (document, _) = DeTable::parse_recoverable(&recovered);
     let (mut entries, mut module_names) = (document.into_inner(), BTreeSet::new());
     let input_names = modules::input_names(&context.inputs, &entries);
+    let mut output_hosts = Default::default();
     let files;
     if modules::needs_expansion(&entries, &recovered) || !context.inputs.is_empty() {
         files = ModuleFiles::load(&recovered, context);
-        (entries, module_names) =
+        (entries, module_names, output_hosts) =
             modules::expand(entries, context, &files, &mut sources, &mut findings);
     }
     let mut stack = syntax::read(&entries, &mut findings);
     stack.modules = module_names;
     stack.inputs = input_names;
+    stack.output_hosts = output_hosts;
     check::check(&stack, &mut findings);
     let errors = findings.into_errors();
     if errors.is_empty() { Ok(stack) } else { Err(StackErrors::from_sources(sources, errors)) }

@@ -1,9 +1,13 @@
 //! Engines, roles, pools and members: the concepts that all supported databases share.
 
+mod clients;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+pub use clients::{ClientProtocol, ClientSpec};
 
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
@@ -311,6 +315,7 @@ pub struct ClusterSpec {
     /// The stable address of the seed member, which bootstraps the cluster and which new members contact to join. It is member 0
     /// of the seed pool; `kaiwudb/workload.rs` derives a seed list from it with other ordinals.
     pub seed_host: String,
+    pub clients: ClientSpec,
     /// True if the stack explicitly lets members run without TLS certificates. Only some engines require this opt-in.
     pub is_insecure: bool,
     /// True if the stack sets `tls`. Engines whose members always use certificates ignore this value.

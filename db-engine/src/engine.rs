@@ -13,7 +13,9 @@ mod topology_queries;
 mod bootstrap;
 mod membership;
 mod movement;
+mod access;
 
+pub use access::{ClientAccess, ClientEndpoint};
 pub use bootstrap::Bootstrap;
 pub use info::{EngineInfo, EngineTerms, HasEngineInfo, RoleTitle};
 pub use membership::{DiagnosisStep, MembershipChanges};
@@ -44,6 +46,7 @@ pub trait Engine:
     + Bootstrap
     + MembershipChanges
     + Movement
+    + ClientAccess
 {
 }
 

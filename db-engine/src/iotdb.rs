@@ -55,7 +55,9 @@ impl Workloads for Iotdb {
     }
 
     fn workload(&self, cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
-        workload::workload(cluster, pool)
+        let mut workload = workload::workload(cluster, pool);
+        workload::add_mqtt(&mut workload, cluster, pool);
+        workload
     }
 
     fn is_revised_variable(&self, name: &str) -> bool {

@@ -199,6 +199,9 @@ impl Bootstrap for Kaiwudb {
             (Ok(replicas), Ok(settings), Ok(databases)) => {
                 let constraints =
                     compute::exclude_compute_nodes(&self.dialect.zones, cluster, topology);
+                let telemetry = settings::disable_telemetry(&cluster.settings, topology)
+                    .filter(|_| self.dialect.branch.is_default());
+                let settings = settings.into_iter().chain(telemetry);
                 let first =
                     replicas.into_iter().chain(constraints).chain(settings).chain(databases);
                 Ok(first.chain(split::pending_change(cluster, topology)).collect())

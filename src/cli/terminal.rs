@@ -19,7 +19,7 @@ use super::output::screen::Screen;
 use super::{holder, planning, worlds};
 use crate::apply::ApplyOutcome;
 use crate::plan::{Plan, PlanPurpose};
-use crate::reconcile::{ReconcileEvent, ReconcileOperation, Reconciler};
+use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileOperation, Reconciler};
 use crate::render;
 use crate::world::World;
 
@@ -68,9 +68,27 @@ impl<'a> Terminal<'a> {
         consents: &[String],
         operation: ReconcileOperation<'_>,
     ) -> Result<(Plan, Exit), CommandError> {
+        self.reconcile_then(source, purpose, consents, operation, async |_, _| ())
+    }
+
+    /// Like [`Self::reconcile`]. If the last plan succeeds, also runs `then` with the same connection to the cluster.
+    pub(super) fn reconcile_then(
+        self,
+        source: &StackSource,
+        purpose: PlanPurpose,
+        consents: &[String],
+        operation: ReconcileOperation<'_>,
+        then: impl AsyncFnOnce(&dyn World, &Plan),
+    ) -> Result<(Plan, Exit), CommandError> {
         let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, self.screen)?;
         let request = planning::request(source, purpose, consents, operation);
-        let result = self.drive(&world, async |reconciler| reconciler.run(&request).await)?;
+        let result = self.drive(&world, async |reconciler| {
+            let result = reconciler.run(&request).await;
+            if let Ok((plan, ReconcileEnd::Complete)) = &result {
+                then(reconciler.world, plan).await;
+            }
+            result
+        })?;
         let (plan, end) = result.map_err(|error| planning::failure(source, error))?;
         Ok((plan, end.into()))
     }

@@ -1,5 +1,6 @@
 //! Common user errors must not delete data or bypass a safety check, and must be reported accurately.
 
+mod clients;
 mod dead_ends;
 mod guards;
 mod limits;

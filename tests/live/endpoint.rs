@@ -136,6 +136,7 @@ fn probe_spec(topology: &Topology, keep_days: u32) -> ClusterSpec {
         compute_members: Vec::new(),
         databases: [(DATABASE.to_owned(), probe)].into(),
         seed_host: topology.voters.keys().next().cloned().unwrap_or_default(),
+        clients: Default::default(),
         split_for: Vec::new(),
         is_insecure: false,
         serves_tls: false,

@@ -8,6 +8,7 @@ mod control_plane;
 mod audit_log;
 mod bed;
 mod harness;
+mod clients;
 mod connect;
 mod endpoint;
 mod faults;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::cluster::{ClusterSpec, PoolSpec, Role, ScaleOut};
+use db_engine::cluster::{ClientProtocol, ClientSpec, ClusterSpec, PoolSpec, Role, ScaleOut};
 use db_engine::drivers::driver;
 use db_engine::workload::{Port, Workload};
 
@@ -57,6 +57,7 @@ pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
         databases: cluster.databases.clone(),
         split_for: split_targets(stack, cluster),
         seed_host: address(stack, &stack.names.set_name(&cluster.name, seed), 0),
+        clients: ClientSpec { protocols: cluster.expose.ports.clone() },
         is_insecure: cluster.is_insecure,
         serves_tls: cluster.tls.is_some(),
         durability: cluster.durability,
@@ -104,8 +105,26 @@ pub fn databases(stack: &Stack) -> Vec<DatabaseScope> {
     stack.clusters.values().map(|cluster| database(stack, cluster)).collect()
 }
 
-/// Returns the container ports that clients connect to, the default port first.
+/// Returns the container ports that clients may use, the default port first. The client Service has exactly these ports.
 pub fn client_ports(stack: &Stack, cluster: &Cluster) -> Vec<Port> {
+    let defaults = default_ports(stack, cluster);
+    if cluster.expose.ports.is_empty() || defaults.is_empty() {
+        return defaults;
+    }
+    let offered = driver(cluster.engine).client_protocols();
+    let port = |wanted| offered.iter().find(|(protocol, _)| protocol == wanted);
+    cluster.expose.ports.iter().filter_map(port).map(|(_, port)| port.clone()).collect()
+}
+
+/// Returns [`client_ports`], each with its protocol.
+pub fn client_protocols(stack: &Stack, cluster: &Cluster) -> Vec<(ClientProtocol, Port)> {
+    let offered = driver(cluster.engine).client_protocols();
+    let with_protocol = |port: &Port| offered.iter().find(|(_, it)| it == port).cloned();
+    client_ports(stack, cluster).iter().filter_map(with_protocol).collect()
+}
+
+/// Returns the client ports of a cluster without `expose.ports`. Members always listen on these ports.
+pub fn default_ports(stack: &Stack, cluster: &Cluster) -> Vec<Port> {
     let workloads = cluster.pools.values().map(|pool| workload(stack, cluster, pool));
     let serving = workloads.into_iter().find(|workload| !workload.client_ports.is_empty());
     let port = |workload: &Workload, name: &str| {

@@ -6,6 +6,7 @@ pub mod network_policy;
 
 use std::collections::BTreeMap;
 
+use db_engine::cluster::ClientProtocol;
 use db_engine::workload::Port;
 use serde_json::{Value, json};
 
@@ -58,26 +59,17 @@ fn governing_service(stack: &Stack, cluster: &Cluster, pool: &Pool) -> (ObjectKe
 }
 
 fn client_service(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, DesiredObject)> {
-    let ports = members::client_ports(stack, cluster);
-    let port = ports.first()?.number;
-    let mut service_ports: Vec<Value> = ports.iter().map(service_port).collect();
-    let numbers: Vec<String> = ports.iter().map(|port| port.number.to_string()).collect();
-    let numbers = numbers.join(", ");
-    let (kind, summary, exposes) = match cluster.expose.kind {
-        ExposeKind::ClusterIp => {
-            ("ClusterIP", format!("client access, cluster-internal: {numbers}"), false)
-        }
-        ExposeKind::NodePort(None) => {
-            ("NodePort", format!("client access, NodePort: auto-assigned -> {port}"), true)
-        }
-        ExposeKind::NodePort(Some(node_port)) => {
-            service_ports[0]["nodePort"] = json!(node_port);
-            ("NodePort", format!("client access, NodePort: {node_port} -> {port}"), true)
-        }
-        ExposeKind::LoadBalancer => {
-            ("LoadBalancer", format!("client access, LoadBalancer: {numbers}"), true)
-        }
+    let ports = members::client_protocols(stack, cluster);
+    let mut service_ports: Vec<Value> = ports.iter().map(|(_, port)| service_port(port)).collect();
+    let first = service_ports.first_mut()?;
+    let kind = match cluster.expose.kind {
+        ExposeKind::ClusterIp => "ClusterIP",
+        ExposeKind::NodePort(_) => "NodePort",
+        ExposeKind::LoadBalancer => "LoadBalancer",
     };
+    if let ExposeKind::NodePort(Some(node_port)) = cluster.expose.kind {
+        first["nodePort"] = json!(node_port);
+    }
     let mut manifest = json!({
         "apiVersion": Kind::Service.api_version(),
         "kind": Kind::Service.as_str(),
@@ -95,6 +87,35 @@ fn client_service(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, Desire
     if !cluster.expose.annotations.is_empty() {
         manifest["metadata"]["annotations"] = json!(cluster.expose.annotations);
     }
-    let key = ObjectKey::namespaced(Kind::Service, &stack.namespace, &cluster.name);
-    Some((key, DesiredObject { exposes, ..DesiredObject::new(manifest, summary) }))
+    let summary = format!("client access, {}", describe_ports(cluster.expose.kind, &ports));
+    let exposes = cluster.expose.kind != ExposeKind::ClusterIp;
+    Some((
+        client_key(stack, cluster),
+        DesiredObject { exposes, ..DesiredObject::new(manifest, summary) },
+    ))
+}
+
+pub fn client_key(stack: &Stack, cluster: &Cluster) -> ObjectKey {
+    ObjectKey::namespaced(Kind::Service, &stack.namespace, &cluster.name)
+}
+
+/// Lists every port that a client Service opens, for the plan.
+fn describe_ports(kind: ExposeKind, ports: &[(ClientProtocol, Port)]) -> String {
+    let describe = |(index, (protocol, port)): (usize, &(ClientProtocol, Port))| {
+        let target = format!("{} ({})", port.number, protocol.as_str());
+        match kind {
+            ExposeKind::ClusterIp => port.number.to_string(),
+            ExposeKind::NodePort(Some(node_port)) if index == 0 => {
+                format!("{node_port} -> {target}")
+            }
+            ExposeKind::NodePort(_) => format!("auto-assigned -> {target}"),
+            ExposeKind::LoadBalancer => target,
+        }
+    };
+    let list = ports.iter().enumerate().map(describe).collect::<Vec<String>>().join(", ");
+    match kind {
+        ExposeKind::ClusterIp => format!("cluster-internal: {list}"),
+        ExposeKind::NodePort(_) => format!("NodePort: {list}"),
+        ExposeKind::LoadBalancer => format!("LoadBalancer and auto-assigned node ports: {list}"),
+    }
 }

@@ -42,6 +42,8 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(login::check),
     Check::Stack(login::warn_insecure),
     Check::Stack(login::warn),
+    Check::Cluster(databases::clients::note_unexposed),
+    Check::Stack(databases::clients::warn_outputs),
     Check::Cluster(certificates::check),
     Check::Cluster(databases::client_tls::check),
     Check::Stack(certificates::report_renewal),

@@ -1,4 +1,4 @@
-//! Formats the result of an apply: the completed and remaining work, and the clusters' addresses.
+//! Formats the result of an apply: the completed and remaining work.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,6 @@ use crate::lock::StackLock;
 use crate::plan::step::Action;
 use crate::plan::{Plan, PlanPurpose, Refusal};
 use crate::reconcile::replan::ReplanEvent;
-use crate::stack::{Cluster, ExposeKind, Stack};
 
 pub const FOLLOW_UP_MESSAGE: &str = "\nMore changes remain. These changes could not be planned until the previous steps had finished.\n\n";
 
@@ -216,44 +215,4 @@ fn lock_failure(not_held: &LockError, paint: Paint) -> String {
         ),
         LockError::Failed(why) => format!("\n{head}\n{}\n", wrap(&escape_untrusted(why), "", "  ")),
     }
-}
-
-pub fn client_addresses(stack: &Stack) -> String {
-    let mut text = String::new();
-    for cluster in stack.clusters.values() {
-        let _ = writeln!(
-            text,
-            "\nCluster `{}` ({} {}):",
-            stack.cluster_address(&cluster.name).name(),
-            cluster.engine.product(),
-            cluster.version
-        );
-        for (from, address) in addresses(stack, cluster) {
-            let _ = writeln!(text, "  {from:<22} {address}");
-        }
-    }
-    text
-}
-
-fn addresses(stack: &Stack, cluster: &Cluster) -> Vec<(&'static str, String)> {
-    let ports = crate::desired::members::client_ports(stack, cluster);
-    let Some(port) = ports.first().map(|port| port.number) else {
-        return Vec::new();
-    };
-    let host = format!("{}.{}.svc.{}", cluster.name, stack.namespace, stack.cluster_domain);
-    let mut addresses = vec![("inside Kubernetes", format!("{host}:{port}"))];
-    match cluster.expose.kind {
-        ExposeKind::ClusterIp => addresses.push((
-            "via port forwarding",
-            format!("kubectl -n {} port-forward service/{} {port}", stack.namespace, cluster.name),
-        )),
-        ExposeKind::NodePort(Some(node_port)) => {
-            addresses.push(("outside Kubernetes", format!("port {node_port} on any node")));
-        }
-        ExposeKind::NodePort(None) | ExposeKind::LoadBalancer => addresses.push((
-            "outside Kubernetes",
-            format!("kubectl -n {} get service {}", stack.namespace, cluster.name),
-        )),
-    }
-    addresses
 }

@@ -203,6 +203,10 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
         );
     }
     page.line(1, &format!("client access: {}", clients(cluster)));
+    if !cluster.expose.ports.is_empty() {
+        let words: Vec<&str> = cluster.expose.ports.iter().map(|it| it.as_str()).collect();
+        page.line(1, &format!("client protocols: {}", words.join(", ")));
+    }
     page.pairs(1, "client Service annotations:", &cluster.expose.annotations);
     if let Some(secret) = &cluster.credentials {
         page.line(1, &format!("credentials: Secret `{secret}`"));

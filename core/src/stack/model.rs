@@ -9,7 +9,9 @@ pub(super) mod pod_patch;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::cluster::{DatabaseSpec, Durability, EngineKind, Role, ScaleOut, VolumeContent};
+use db_engine::cluster::{
+    ClientProtocol, DatabaseSpec, Durability, EngineKind, Role, ScaleOut, VolumeContent,
+};
 use db_engine::drivers::driver;
 use db_engine::engine::{Exporter, Unsupported};
 use db_engine::secret::{SecretKey, looks_secret};
@@ -30,6 +32,8 @@ pub struct Stack {
     pub namespace: String,
     /// The DNS domain of the Kubernetes cluster, `cluster.local` by default.
     pub cluster_domain: String,
+    /// The host that `${cluster.NAME.address}` evaluated to, for each cluster that a module output refers to.
+    pub output_hosts: BTreeMap<String, String>,
     /// The node directories that may contain local volumes. Empty allows any directory.
     pub paths: Vec<String>,
     /// The image, with its tag, of the Jobs that prepare and wipe local volume directories. Defaults to [`HELPER_IMAGE`].
@@ -408,15 +412,18 @@ pub struct Storage {
     pub size: Quantity,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Expose {
     pub kind: ExposeKind,
+    /// The protocols of the client Service, in the stack's order. Empty for the engine's default ports.
+    pub ports: Vec<ClientProtocol>,
     /// The annotations of the client Service, typically for configuring a load balancer.
     pub annotations: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ExposeKind {
+    #[default]
     ClusterIp,
     /// A port on every node. If `None`, Kubernetes assigns the port.
     NodePort(Option<u16>),

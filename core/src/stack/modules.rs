@@ -4,6 +4,7 @@
 //! as `site-b.main`. Every value keeps a span in [`Sources`], so an error shows both its own location and the module
 //! call.
 
+mod address;
 mod call;
 mod input_spec;
 pub mod expression;
@@ -27,6 +28,7 @@ use crate::stack::findings::ErrorLog;
 use crate::stack::names;
 use crate::stack::syntax::parse_errors;
 use crate::wording::summarize_names;
+use address::{ClientAddress, StackLocation};
 use call::ModuleCall;
 pub use external_inputs::ExternalInput;
 pub(super) use external_inputs::input_names;
@@ -96,19 +98,22 @@ pub(super) fn needs_expansion(entries: &DeTable<'_>, text: &str) -> bool {
     text.contains("${") || ["module", "inputs"].iter().any(|key| entries.contains_key(*key))
 }
 
-/// Expands all modules and expressions in a stack's tables. Also returns the names of the module instances.
+/// Expands all modules and expressions in a stack's tables. Also returns the names of the module instances, and the
+/// hosts that their outputs refer to.
 pub(super) fn expand<'t>(
     mut entries: DeTable<'t>,
     context: &'t ReadContext<'_>,
     files: &'t ModuleFiles,
     sources: &mut Sources,
     findings: &mut ErrorLog,
-) -> (DeTable<'t>, BTreeSet<String>) {
+) -> (DeTable<'t>, BTreeSet<String>, BTreeMap<String, String>) {
     let mut expander = ModuleExpander {
         files,
         sources,
         findings,
         instance_names: BTreeSet::new(),
+        location: StackLocation::read(None),
+        output_hosts: BTreeMap::new(),
         size: 0,
         errors: 0,
         is_aborted: false,
@@ -119,19 +124,20 @@ pub(super) fn expand<'t>(
     // A stack cannot have outputs. Keep them so that the parser reports the error.
     let outputs = entries.remove_entry("outputs");
     let others = ["stack", "target"].map(|key| entries.remove_entry(key));
-    let declarations = expander.expand_level(&mut entries, inputs.clone(), &level);
     let scope = ExpressionScope { inputs, ..ExpressionScope::default() };
     for (key, mut value) in others.into_iter().flatten() {
         expander.interpolate(&mut value, &scope);
         entries.insert(key, value);
     }
+    expander.location = StackLocation::read(entries.get("stack"));
+    let declarations = expander.expand_level(&mut entries, scope.inputs, &level);
     entries.extend(outputs);
     tree::insert_table(&mut entries, "storage", declarations.storage);
     tree::insert_table(&mut entries, "cluster", declarations.clusters);
     if !declarations.moved.is_empty() {
         tree::insert_array(&mut entries, "moved", declarations.moved);
     }
-    (entries, expander.instance_names)
+    (entries, expander.instance_names, expander.output_hosts)
 }
 
 struct ModuleExpander<'a, 't> {
@@ -140,6 +146,9 @@ struct ModuleExpander<'a, 't> {
     findings: &'a mut ErrorLog,
     /// The qualified names of the module instances so far.
     instance_names: BTreeSet<String>,
+    location: StackLocation,
+    /// The hosts that outputs have referred to so far, by qualified cluster name.
+    output_hosts: BTreeMap<String, String>,
     /// The bytes that expansion has added so far.
     size: usize,
     /// The number of invalid expressions so far.
@@ -168,15 +177,12 @@ impl<'t> ModuleExpander<'_, 't> {
             ..ExpressionScope::default()
         };
         let mut declarations = self.expand_calls(entries, &mut scope, level);
-        for table in [&mut storage, &mut outputs] {
-            for (_, value) in table.iter_mut() {
-                self.interpolate(value, &scope);
-            }
-        }
+        storage.iter_mut().for_each(|(_, value)| self.interpolate(value, &scope));
         for (_, cluster) in clusters.iter_mut() {
             self.interpolate_cluster(cluster, &scope);
             tree::for_each_tier(cluster, &mut |tier| scope.qualify_tier(tier));
         }
+        self.interpolate_outputs(&mut outputs, &clusters, scope);
         declarations.outputs = outputs
             .into_iter()
             .map(|(name, value)| (name.into_inner().into_owned(), value))
@@ -188,6 +194,24 @@ impl<'t> ModuleExpander<'_, 't> {
             entry
         }));
         declarations
+    }
+
+    /// Replaces all expressions in a module's outputs, which may also refer to the addresses of its `clusters`.
+    fn interpolate_outputs(
+        &mut self,
+        outputs: &mut DeTable<'t>,
+        clusters: &DeTable<'t>,
+        mut scope: ExpressionScope<'t>,
+    ) {
+        let addresses = clusters.iter().map(|(name, cluster)| {
+            let qualified = format!("{}{}", scope.prefix, name.get_ref());
+            (name.get_ref().to_string(), ClientAddress::new(&qualified, cluster, &self.location))
+        });
+        scope.clusters = Some(addresses.collect());
+        outputs.iter_mut().for_each(|(_, value)| self.interpolate(value, &scope));
+        let used = scope.clusters.into_iter().flatten().filter(|(_, it)| it.is_used.get());
+        self.output_hosts
+            .extend(used.map(|(name, it)| (format!("{}{name}", scope.prefix), it.host)));
     }
 
     /// Expands the module calls in one stack or module. A call that uses another call's outputs is expanded after that call.

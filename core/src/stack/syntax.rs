@@ -71,6 +71,7 @@ fn read_header(root: &TomlTable<'_>, findings: &mut ErrorLog) -> Stack {
         name: String::new(),
         namespace: String::new(),
         cluster_domain: "cluster.local".to_owned(),
+        output_hosts: Default::default(),
         paths: Vec::new(),
         helper_image: HELPER_IMAGE.to_owned(),
         helper_pod: Default::default(),

@@ -19,6 +19,7 @@
 //!   settings), also on ConfigNodes, so `ext` is on the PVC. The vendor's chart (apache/iotdb-extras `helm` at de991c4)
 //!   mounts `/iotdb/ext` in the same way.
 
+mod access;
 mod start;
 pub(super) mod tls;
 
@@ -33,6 +34,8 @@ use crate::workload::{
     EnvValue, InitContainer, PersistentDir, Port, Probe, ProbeCheck, VendorImage, Workload,
     escape_env,
 };
+
+pub(super) use access::add_mqtt;
 
 /// The client port of a DataNode (`dn_rpc_port`).
 pub const CLIENT_PORT: u16 = 6667;

@@ -81,6 +81,22 @@ pub fn pending_changes(
     if refused.is_empty() { Ok(changes) } else { Err(refused) }
 }
 
+/// The setting that sends usage statistics to the vendor. Bootstrap switches it on.
+const TELEMETRY: &str = "diagnostics.reporting.enabled";
+
+/// The change that switches telemetry off, unless the stack sets it.
+pub(super) fn disable_telemetry(
+    wanted: &BTreeMap<String, String>,
+    topology: &Topology,
+) -> Option<DatabaseChange> {
+    let is_on = topology.settings.get(TELEMETRY).is_some_and(|value| value == "true");
+    (is_on && !wanted.contains_key(TELEMETRY)).then(|| DatabaseChange {
+        reason: "tsinfra switches off reports to the vendor unless the stack enables them"
+            .to_owned(),
+        ..set_change(TELEMETRY, ("false", "true", "true"), "false".to_owned())
+    })
+}
+
 /// Describes the type of a setting, inferred from its current value.
 fn describe_type(current: &str) -> &'static str {
     if current.parse::<bool>().is_ok() {

@@ -4,6 +4,8 @@
 //! uses `--privileged` and unlimited locked memory. These pods have neither, and it is untested whether time series need them.
 //! The layout of the certificate directory is from `pkg/security/certificate_loader.go` of KWDB/KWDB at a5c90efc.
 
+mod access;
+
 use crate::cluster::{ClusterSpec, PoolSpec, Role, VolumeContent};
 use crate::kaiwudb::compute::LOCALITY;
 use crate::kaiwudb::dialect::{KaiwudbDialect, ServerBinary};

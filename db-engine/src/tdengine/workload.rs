@@ -9,6 +9,8 @@
 //! - taosd reads settings from environment variables ([`settings`](crate::tdengine::settings)), except for the global
 //!   settings of an existing cluster ([`globals`]).
 
+mod access;
+
 use std::collections::BTreeMap;
 
 use crate::cluster::{ClusterSpec, PoolSpec, Role, VolumeContent};

@@ -173,7 +173,8 @@ fn only_kwdb_has_time_series_databases() {
         let cluster = ClusterSpec { databases: [("meters".to_owned(), database)].into(), ..spec() };
         let observed = fixture.observe();
         match fixture.engine().pending_changes(&cluster, &[], &observed) {
-            Ok(due) => assert_eq!((branch, due.len()), (KaiwudbVariant::Kwdb, 1)),
+            // The other change switches off telemetry.
+            Ok(due) => assert_eq!((branch, due.len()), (KaiwudbVariant::Kwdb, 2)),
             Err(unsupported) => {
                 assert!(
                     branch != KaiwudbVariant::Kwdb
@@ -211,7 +212,8 @@ fn compute_nodes_store_nothing() {
         fixture.sim.member_up(&compute_node, fixture.now_ms);
         assert!(fixture.observe().members["power-data-3.x"].regions > 0);
         let cluster = ClusterSpec { compute_members: vec!["power-data-3.x".to_owned()], ..spec() };
-        assert_eq!(fixture.apply_due_changes(&cluster).len(), 1);
+        let telemetry = usize::from(branch == KaiwudbVariant::Kwdb);
+        assert_eq!(fixture.apply_due_changes(&cluster).len(), 1 + telemetry);
         assert_eq!(fixture.observe().members["power-data-3.x"].regions, 0);
     }
 }

@@ -23,6 +23,7 @@ pub(crate) fn cluster() -> ClusterSpec {
         compute_members: Vec::new(),
         databases: BTreeMap::new(),
         seed_host: "control-0.plant-control.iot.svc.cluster.local".to_owned(),
+        clients: Default::default(),
         split_for: Vec::new(),
         is_insecure: false,
         serves_tls: false,

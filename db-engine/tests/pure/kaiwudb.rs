@@ -270,6 +270,7 @@ fn declared_databases_are_created_and_updated() {
     assert_eq!(
         sent,
         [
+            "SET CLUSTER SETTING diagnostics.reporting.enabled = false",
             "CREATE DATABASE \"assets\"",
             "CREATE TS DATABASE \"order\" RETENTIONS 90d",
             "ALTER DATABASE \"order\" CONFIGURE ZONE USING num_replicas = 5",

@@ -22,6 +22,7 @@ pub(crate) fn spec() -> ClusterSpec {
         compute_members: Vec::new(),
         databases: BTreeMap::new(),
         seed_host: "cn-0".to_owned(),
+        clients: Default::default(),
         split_for: Vec::new(),
         is_insecure: false,
         serves_tls: false,

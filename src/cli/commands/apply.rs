@@ -17,7 +17,7 @@ use crate::cli::worlds;
 use crate::plan::{Plan, PlanPurpose};
 use crate::reconcile::{ReconcileOperation, SavedApplyError};
 use crate::render;
-use crate::world::World as _;
+use crate::world::World;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -88,16 +88,18 @@ fn apply_stack(
     terminal.require_approval_for_json()?;
     let purpose = if options.refresh_only { PlanPurpose::Refresh } else { PlanPurpose::Apply };
     let operation = ReconcileOperation::Converge(&options.selection.to_selection());
+    let print_summary = async |world: &dyn World, plan: &Plan| {
+        if !plan.steps.is_empty() && !options.json && purpose == PlanPurpose::Apply {
+            let stack = source.stack.with_original_names(&plan.names);
+            // The apply has succeeded, so a failed read only omits the assigned ports.
+            let observed = world.observe(&render::clients::scope(&stack)).await.unwrap_or_default();
+            terminal.screen.print(&render::clients::summary(&stack, &observed, &source.invocation));
+        }
+    };
+    let consents = &options.consent.addresses;
     let (plan, exit) =
-        terminal.reconcile(source, purpose, &options.consent.addresses, operation)?;
-    if exit == Exit::Success && plan.steps.is_empty() {
-        return Ok(idle_exit_code(&plan));
-    }
-    if exit == Exit::Success && !options.json && purpose == PlanPurpose::Apply {
-        let stack = source.stack.with_original_names(&plan.names);
-        terminal.screen.print(&render::outcome::client_addresses(&stack));
-    }
-    Ok(exit)
+        terminal.reconcile_then(source, purpose, consents, operation, print_summary)?;
+    Ok(if exit == Exit::Success && plan.steps.is_empty() { idle_exit_code(&plan) } else { exit })
 }
 
 /// An apply without steps succeeds only if all members are running.

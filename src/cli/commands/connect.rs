@@ -144,7 +144,7 @@ fn ports_to_forward(
     cluster: &Cluster,
     options: &ConnectOptions,
 ) -> Result<Vec<ForwardedPort>, CommandError> {
-    let ports = members::client_ports(stack, cluster);
+    let ports = members::default_ports(stack, cluster);
     let sql =
         ports.first().map(|port| ForwardedPort { heading: "SQL", scheme: "", port: port.number });
     let ui = ports.iter().find(|port| port.name == "http");

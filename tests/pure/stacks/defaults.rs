@@ -26,8 +26,11 @@ fn quickstart_gets_defaults() {
         (EngineKind::Iotdb, "2.0.11", None)
     );
     assert_eq!((demo.schema_replication, demo.data_replication), (3, 2));
-    let expose =
-        Expose { kind: ExposeKind::NodePort(Some(32667)), annotations: Default::default() };
+    let expose = Expose {
+        ports: Vec::new(),
+        kind: ExposeKind::NodePort(Some(32667)),
+        annotations: Default::default(),
+    };
     assert_eq!(demo.expose, expose);
     let (config, data) = (&demo.pools["config"], &demo.pools["data"]);
     assert_eq!(

@@ -60,7 +60,7 @@ const TYPOS: [(&str, &str); 26] = [
     ("grace = \"5m\"", "grace = 5m"),
     ("grace = \"5m\"", "grase = \"5m\""),
     ("max_deduplicated_path_num", "cluster_name"),
-    ("port = 32667", "port = 1"),
+    ("port = 32667", "port = 0"),
     ("port = 32667", "port = 32667\nport = 32668"),
 ];
 

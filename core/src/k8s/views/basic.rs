@@ -54,6 +54,16 @@ view! {
         service_type: Option<&'a str> = "/spec/type",
         /// Returns the `nodePort` of a Service's first port, which is the port for database clients.
         node_port: Option<i64> = "/spec/ports/0/nodePort",
+        ports: ListItems<'a, ServicePortView<'a>> = "/spec/ports",
+        load_balancer_ip: Option<&'a str> = "/status/loadBalancer/ingress/0/ip",
+        load_balancer_host: Option<&'a str> = "/status/loadBalancer/ingress/0/hostname",
+    }
+}
+
+view! {
+    ServicePortView {
+        port: Option<i64> = "/port",
+        node_port: Option<i64> = "/nodePort",
     }
 }
 

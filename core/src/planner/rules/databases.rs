@@ -2,6 +2,7 @@
 
 pub mod secret_settings;
 pub mod login;
+pub mod clients;
 pub mod certificates;
 pub mod client_tls;
 pub mod versions;

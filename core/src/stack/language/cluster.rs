@@ -2,7 +2,7 @@
 
 pub(in crate::stack) mod network;
 
-use db_engine::cluster::{Durability, EngineKind};
+use db_engine::cluster::{ClientProtocol, Durability, EngineKind};
 
 use super::{Key, ValueType, engine, pod, pool};
 use crate::stack::model::Spread;
@@ -177,7 +177,7 @@ pub(in crate::stack) const CONNECT: [Key; 1] = [Key::new(
 .required()
 .example("\"http://power.plant.local:6041\"")];
 
-pub(in crate::stack) const EXPOSE: [Key; 3] = [
+pub(in crate::stack) const EXPOSE: [Key; 4] = [
     Key::new(
         "kind",
         ValueType::Keyword(|| vec!["cluster-ip", "node-port", "load-balancer"]),
@@ -188,9 +188,18 @@ pub(in crate::stack) const EXPOSE: [Key; 3] = [
     .required()
     .example("\"node-port\""),
     Key::new(
+        "ports",
+        ValueType::List(&ValueType::Keyword(|| ClientProtocol::ALL.map(ClientProtocol::as_str).into())),
+        "The protocols that the client Service offers. IoTDB has `native`, `rest` and `mqtt`, TDengine has `rest` and \
+         `native`, and KaiwuDB has `native` and `ui`. Adding or removing `mqtt` restarts the DataNodes.",
+    )
+    .default("`native` for IoTDB; all protocols for TDengine and KaiwuDB")
+    .example("[\"native\"]"),
+    Key::new(
         "port",
-        ValueType::Number(30_000, 32_767),
-        "The port to open on every Kubernetes node. Requires `kind = \"node-port\"`.",
+        ValueType::Number(1, 65_535),
+        "The port to open on every Kubernetes node for the first protocol. Requires `kind = \"node-port\"`. The API \
+         server accepts 30000 to 32767 by default.",
     )
     .default("assigned by Kubernetes")
     .example("32668"),

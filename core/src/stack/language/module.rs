@@ -18,7 +18,8 @@ pub(super) const MODULE: Key = Key::new(
 pub(super) const OUTPUTS: Key = Key::new(
     "outputs",
     ValueType::Pairs,
-    "Declares the output values of a module. The caller reads the outputs as `${module.NAME.outputs.KEY}`.",
+    "Declares the output values of a module. The caller reads the outputs as `${module.NAME.outputs.KEY}`. An \
+     output can contain the address of one of the module's clusters, as `${cluster.NAME.address}`.",
 );
 
 pub(in crate::stack) const INPUT: [Key; 7] = [

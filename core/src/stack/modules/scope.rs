@@ -8,6 +8,7 @@ use toml::Spanned;
 use toml::de::DeValue;
 
 use super::BYTES_MAX;
+use super::address::ClientAddress;
 use super::expression::{StringSegment, split_names, split_segments};
 use super::tree::{QUALIFIED_MARKER, TomlNode};
 use crate::stack::diagnostics::quoted;
@@ -27,6 +28,8 @@ pub(super) struct ExpressionScope<'t> {
     pub(super) prefix: String,
     /// The outputs of the called modules.
     pub(super) modules: BTreeMap<String, BTreeMap<String, TomlNode<'t>>>,
+    /// The addresses of this module's clusters. `None` outside `[outputs]`.
+    pub(super) clusters: Option<BTreeMap<String, ClientAddress>>,
 }
 
 pub(super) type Inputs<'t> = BTreeMap<String, Option<TomlNode<'t>>>;
@@ -91,6 +94,9 @@ impl<'t> ExpressionScope<'t> {
                 return Ok(Cow::Owned(self.tier_reference(tier)));
             }
             ["storage", tier] => return Err(unknown_name("storage tier", tier, self.tiers.iter())),
+            ["cluster", name, attribute] => {
+                return self.cluster_attribute(name, attribute).map(Cow::Owned);
+            }
             ["module", module, "outputs", name, rest @ ..] => {
                 let outputs = self.modules.get(*module);
                 let outputs =
@@ -120,6 +126,22 @@ impl<'t> ExpressionScope<'t> {
             })?;
         }
         Ok(Cow::Borrowed(node))
+    }
+
+    fn cluster_attribute(&self, name: &str, attribute: &str) -> Result<TomlNode<'t>, EvalError> {
+        let clusters = self.clusters.as_ref().ok_or_else(|| {
+            let help = "a cluster's address is available only in the `[outputs]` of the module that declares the cluster";
+            eval_error(format!("{} is not available here", quoted(&format!("cluster.{name}.{attribute}"))), help)
+        })?;
+        let cluster =
+            clusters.get(name).ok_or_else(|| unknown_name("cluster", name, clusters.keys()))?;
+        let value = cluster.attribute(attribute).ok_or_else(|| {
+            eval_error(
+                format!("unknown cluster attribute {}", quoted(attribute)),
+                "use `address`, `host` or `port`",
+            )
+        })?;
+        Ok(Spanned::new(0..0, value))
     }
 
     /// Returns the fully qualified name of one of this module's tiers.

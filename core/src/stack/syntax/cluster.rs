@@ -4,7 +4,7 @@ mod network;
 
 use std::collections::BTreeMap;
 
-use db_engine::cluster::{Durability, EngineKind, KaiwudbVariant, version_numbers};
+use db_engine::cluster::{ClientProtocol, Durability, EngineKind, KaiwudbVariant, version_numbers};
 use db_engine::drivers::driver;
 use hyper::Uri;
 
@@ -138,7 +138,7 @@ fn placeholder(name: String) -> Cluster {
         secret_settings: BTreeMap::new(),
         timezone: None,
         pools: BTreeMap::new(),
-        expose: Expose { kind: ExposeKind::ClusterIp, annotations: BTreeMap::new() },
+        expose: Expose::default(),
     }
 }
 
@@ -350,7 +350,7 @@ enum ServiceType {
 }
 
 fn read_expose(value: &Value<'_>, findings: &mut ErrorLog) -> Expose {
-    let mut expose = Expose { kind: ExposeKind::ClusterIp, annotations: BTreeMap::new() };
+    let mut expose = Expose::default();
     let Some(table) = TomlTable::from_value(value, &language::EXPOSE, findings) else {
         return expose;
     };
@@ -364,8 +364,9 @@ fn read_expose(value: &Value<'_>, findings: &mut ErrorLog) -> Expose {
     let mut port = None;
     if let Some(value) = table.get("port", findings) {
         if kind.is_none_or(|kind| kind == ServiceType::NodePort) {
-            let why = "use a port in the Kubernetes NodePort range, 30000 to 32767";
-            port = value.number(30_000..=32_767, why, findings);
+            let why =
+                "use a port in the API server's NodePort range, which is 30000 to 32767 by default";
+            port = value.number(1..=65_535, why, findings);
         } else {
             let message = "`port` requires `kind = \"node-port\"`";
             let help = "remove `port`. With kind `cluster-ip` or `load-balancer`, clients connect to the database's \
@@ -380,8 +381,31 @@ fn read_expose(value: &Value<'_>, findings: &mut ErrorLog) -> Expose {
         Some(ServiceType::LoadBalancer) => ExposeKind::LoadBalancer,
         Some(ServiceType::ClusterIp) | None => ExposeKind::ClusterIp,
     };
+    if let Some(ports) = table.get("ports", findings) {
+        expose.ports = read_protocols(&ports, findings);
+    }
     if let Some(annotations) = table.get("annotations", findings) {
         expose.annotations = pod::read_annotations(&annotations, findings);
     }
     expose
+}
+
+fn read_protocols(value: &Value<'_>, findings: &mut ErrorLog) -> Vec<ClientProtocol> {
+    let words = ClientProtocol::ALL.map(|protocol| (protocol.as_str(), protocol));
+    let (items, mut protocols) = (value.list(findings), Vec::new());
+    if items.is_empty() && !findings.is_invalid_at(value.path()) {
+        let help =
+            "list at least one protocol, or remove `ports` to use the engine's default ports";
+        value.report_invalid("`ports` is empty", "no protocol", help, findings);
+    }
+    for item in items {
+        match item.keyword("protocol", &words, findings) {
+            Some(protocol) if protocols.contains(&protocol) => {
+                let message = format!("protocol `{}` is listed twice", protocol.as_str());
+                item.report_invalid(message, "listed again here", "remove one entry", findings);
+            }
+            protocol => protocols.extend(protocol),
+        }
+    }
+    protocols
 }

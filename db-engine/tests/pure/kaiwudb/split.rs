@@ -24,7 +24,8 @@ fn with_stored_mib(mib: u64) -> Topology {
 
 fn due_split(seen: &Topology) -> Option<DatabaseChange> {
     let cluster = ClusterSpec { split_for: vec![NEW.to_owned()], ..spec() };
-    driver(KWDB_KIND).pending_changes(&cluster, &[], seen).unwrap().pop()
+    let due = driver(KWDB_KIND).pending_changes(&cluster, &[], seen).unwrap();
+    due.into_iter().rfind(|change| !change.name.starts_with("setting/diagnostics"))
 }
 
 fn loaded_sim(groups: u32, bytes: u64) -> Simulated {

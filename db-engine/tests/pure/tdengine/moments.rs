@@ -26,6 +26,7 @@ pub(crate) fn spec() -> ClusterSpec {
         compute_members: Vec::new(),
         databases: [].into(),
         seed_host: td(0),
+        clients: Default::default(),
         split_for: Vec::new(),
         is_insecure: false,
         serves_tls: false,

@@ -52,8 +52,13 @@ pub(crate) fn allocate(
         .flat_map(|(_, service)| list(service, "/spec/ports"))
         .filter_map(|port| port.get("nodePort")?.as_u64())
         .collect();
+    let held = cluster.get(key).into_iter().flat_map(|service| list(service, "/spec/ports"));
+    let held = held.filter_map(|port| port.get("nodePort")?.as_u64());
+    let held: Vec<u64> = held.filter(|number| !NODE_PORTS.contains(number)).collect();
     for (index, port) in items_mut(value, "/spec/ports").enumerate() {
         let number = match port.get("nodePort").and_then(Value::as_u64) {
+            // A Service that was copied from a real cluster may hold a port from a different range.
+            Some(number) if held.contains(&number) => number,
             Some(number) => check_requested_port(key, index, number, &allocated)?,
             // Avoid the start of the range, where users tend to choose ports manually.
             None => (31_820..=32_767)

@@ -23,6 +23,9 @@ pub fn refuse(input: &PlanInput<'_>, key: &ObjectKey, why: &str) -> Findings {
         None if key.kind == Kind::PodMonitor && why.contains(crate::world::NOT_SERVED) => {
             "install Prometheus Operator, or set `metrics.discovery` to `annotations`".to_owned()
         }
+        None if why.contains(OUT_OF_RANGE) => {
+            "set `port` in `expose` to a port in that range, or omit it so that Kubernetes assigns a port".to_owned()
+        }
         None if key.kind.is_namespaced() => "correct the stack".to_owned(),
         // A cluster-scoped object without the stack's label is not observed, so it may already exist.
         None => {
@@ -36,12 +39,17 @@ pub fn refuse(input: &PlanInput<'_>, key: &ObjectKey, why: &str) -> Findings {
 /// The API server's message for a node port that another Service uses.
 const ALLOCATED: &str = "provided port is already allocated";
 
+/// The API server's message for a node port outside its `--service-node-port-range`.
+const OUT_OF_RANGE: &str = "provided port is not in the valid range";
+
 /// The fix for a node port conflict. Names the cluster that uses the port, if known.
 fn port_conflict_help(input: &PlanInput<'_>, key: &ObjectKey) -> String {
     let port = |service: &Value| ServiceView(service).node_port();
     let wanted = input.desired.objects.get(key).and_then(|wanted| port(&wanted.manifest));
     let mut services = input.observed.of_kind(Kind::Service);
-    let holder = services.find(|(other, live)| *other != key && port(&live.value) == wanted);
+    let holder = services.find(|(other, live)| {
+        *other != key && live.as_service().ports().any(|it| it.node_port() == wanted)
+    });
     let cluster = holder.and_then(|(_, live)| live.label(LABEL_CLUSTER));
     match cluster.map(|cluster| input.stack.cluster_address(cluster)) {
         Some(cluster) => format!(

@@ -1,0 +1,54 @@
+//! Notes about client access that would not work as the stack suggests.
+
+use db_engine::drivers::driver;
+
+use crate::desired::{members, services};
+use crate::names;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::stack::Pool;
+use crate::stack::addresses::ResourceAddress;
+
+/// Notes each protocol that `settings` switch on, but that the client Service does not offer.
+pub fn note_unexposed(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let (mut found, declared) = (Findings::default(), cluster.declared);
+    let engine = driver(declared.engine);
+    for (protocol, port) in engine.client_protocols() {
+        let Some((name, on)) = engine.protocol_settings(*protocol).first() else { continue };
+        let is_on = |pool: &Pool| {
+            let value = pool.settings.get(*name).or_else(|| declared.settings.get(*name));
+            value.is_some_and(|value| value.eq_ignore_ascii_case(on))
+        };
+        if declared.pools.values().any(is_on)
+            && !members::client_ports(input.stack, declared).contains(port)
+        {
+            let service = services::client_key(input.stack, declared);
+            let (address, word) = (&cluster.address, protocol.as_str());
+            let note = format!(
+                "{address} sets `{name}`, but {service} has no `{word}` port, so clients cannot reach that protocol \
+                 through the Service. Add \"{word}\" to `expose.ports`."
+            );
+            found.note_for([&service], note);
+        }
+    }
+    found
+}
+
+/// Warns if a module output has a different host than the cluster's Service. Expressions are evaluated when the stack is read,
+/// before `--namespace` applies and before the state reveals a cluster's original name.
+pub fn warn_outputs(input: &PlanInput<'_>) -> Findings {
+    let (mut found, stack) = (Findings::default(), input.stack);
+    for (name, output) in &stack.output_hosts {
+        let address = ResourceAddress::cluster(name);
+        let original = stack.renames.original_address(&address);
+        let host = names::client_host(original.name(), &stack.namespace, &stack.cluster_domain);
+        if host != *output {
+            found.note(format!(
+                "Warning: a module outputs {output} as the host of {address}, but the cluster's Service is {host}. \
+                 Outputs do not follow a rename or --namespace. Replace the output with that host."
+            ));
+        }
+    }
+    found
+}
