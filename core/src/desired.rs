@@ -212,6 +212,7 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
     let mut tier_users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for cluster in stack.clusters.values() {
         objects.extend(services::objects(stack, cluster));
+        objects.extend(members::password::object(stack, observed, cluster));
         objects.extend(budgets::objects(stack, cluster));
         objects.extend(certificates::object(stack, observed, cluster));
         for pool in cluster.pools.values() {
@@ -295,6 +296,7 @@ fn desired_pool(stack: &Stack, cluster: &Cluster, pool: &Pool) -> DesiredPool {
     let mut needs = vec![stack.names.service(&stateful_set)];
     needs.extend(certificates::key(stack, cluster));
     needs.extend(services::network_policy::key(stack, cluster));
+    needs.extend(members::password::key(stack, cluster));
     let workload = members::workload(stack, cluster, pool);
     DesiredPool {
         name: pool.name.clone(),

@@ -22,7 +22,9 @@ pub use membership::{DiagnosisStep, MembershipChanges};
 pub use monitoring::{Alert, Exporter, MEMBERS, Monitoring, Panel};
 pub use movement::{GroupMove, Movement};
 pub(crate) use protocol::check_no_colon;
-pub use protocol::{CommandOutput, GrpcCall, HttpRequest, PodCommand, Protocol, Request};
+pub use protocol::{
+    CommandOutput, GrpcCall, HttpRequest, LoginCacheSetting, PodCommand, Protocol, Request,
+};
 pub use releases::{Releases, UpgradeError};
 pub use replication::{LagSource, Replication, Setting, UNCLEAN_STOP};
 pub use settings::EngineSettings;

@@ -25,8 +25,9 @@ use std::collections::BTreeMap;
 use crate::cluster::{ClusterSpec, PoolSpec, Role, VolumeContent};
 use crate::database_change::DatabaseChange;
 use crate::engine::{
-    Bootstrap, Engine, EngineInfo, HasEngineInfo, HttpRequest, MembershipChanges, Protocol,
-    Request, ResponseError, Topology, TopologyQueries, Unsupported, Workloads, check_no_colon,
+    Bootstrap, Engine, EngineInfo, HasEngineInfo, HttpRequest, LoginCacheSetting,
+    MembershipChanges, Protocol, Request, ResponseError, Topology, TopologyQueries, Unsupported,
+    Workloads, check_no_colon,
 };
 use crate::replica_map::ReplicaMap;
 use crate::statement::{Answer, SqlDialect, Statement};
@@ -64,6 +65,7 @@ impl Workloads for Iotdb {
         [
             replication::REPORTERS,
             replication::REPORTER_PORT,
+            rest::password::LOGIN_CACHE.name,
             settings::RPC_ADDRESS,
             workload::ROW_LIMIT,
             workload::WAL_BUFFER_SIZE,
@@ -112,8 +114,17 @@ impl Protocol for Iotdb {
         code == rest::INVALID_CREDENTIALS
     }
 
+    fn set_password(&self, password: &str) -> Option<Statement> {
+        Some(rest::password::statement(self.info().default_login.0, password))
+    }
+
+    fn login_cache(&self) -> Option<LoginCacheSetting> {
+        Some(rest::password::LOGIN_CACHE)
+    }
+
     fn check_password(&self, password: &str) -> Result<(), Unsupported> {
-        check_no_colon(password)
+        check_no_colon(password)?;
+        rest::password::check(password)
     }
 }
 

@@ -188,7 +188,7 @@ pub(crate) trait Simulation {
     /// Whether the process at an address passes its readiness probe.
     fn is_ready(&self, address: &str, now_ms: u64) -> bool;
 
-    /// The default user's password: `Some(None)` if it is unchanged, and `None` if tsinfra sets no password for this engine.
+    /// The default user's password: `Some(None)` if it is unchanged, and `None` if the simulator does not track it.
     fn password(&self) -> Option<Option<&str>> {
         None
     }

@@ -95,6 +95,10 @@ impl Protocol for Tdengine {
         Some(Statement::long_running(format!("ALTER USER {user} PASS '{quoted}'")))
     }
 
+    fn members_receive_password(&self) -> bool {
+        true
+    }
+
     fn check_password(&self, password: &str) -> Result<(), Unsupported> {
         check_no_colon(password)?;
         password::check(password)

@@ -283,6 +283,7 @@ mod tests {
             labels: crate::k8s::object::Labels::new(),
             port: 18080,
             credentials: credentials.map(str::to_owned),
+            generates_password: false,
             certificates: None,
             url: None,
             secret_settings: Default::default(),

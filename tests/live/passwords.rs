@@ -1,9 +1,12 @@
 //! Database credentials on a real control plane: passwords that tsinfra sets, and `connect.url`.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
-use tsinfra::k8s::object::{Kind, Labels};
+use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::observed::{ListRequest, ReadScope};
 
+use crate::harness::small_stack;
 use crate::kubernetes::KubernetesEnv;
 use crate::stage::TestEnv;
 
@@ -60,6 +63,67 @@ fn tdengine_password_follows_secret() {
     let set = sent.iter().filter(|(text, _)| text.starts_with("ALTER USER"));
     assert_eq!(set.map(|(_, times)| *times).collect::<Vec<_>>(), [1, 1], "{sent:?}");
     run(&["destroy", "--auto-approve"], 0);
+}
+
+/// Generates a password for a new cluster and for one that has the default password, then rotates it.
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn iotdb_password_is_generated_and_rotated() {
+    for (name, is_new) in [("generated", true), ("secured", false)] {
+        let stage = KubernetesEnv::enter(name);
+        let mut output = String::new();
+        let mut run = |args: &[&str], code: i32| {
+            let run = stage.tsinfra(&[args, &["-vvv"]].concat());
+            assert_eq!(run.code, Some(code), "{}", run.text);
+            output += &run.text;
+            run.unwrapped()
+        };
+        let passwords = || -> Vec<String> {
+            let sent = stage.twin().changes(name, "db");
+            let set = sent.iter().filter_map(|(text, times)| {
+                Some((
+                    text.strip_prefix("ALTER USER root SET PASSWORD '")?.trim_end_matches('\''),
+                    *times,
+                ))
+            });
+            set.flat_map(|(password, times)| vec![password.to_owned(); times]).collect()
+        };
+        stage.write("stack.toml", &small_stack(name, 1));
+        if !is_new {
+            run(&["apply", "--auto-approve"], 0);
+        }
+        let credentials = "[cluster.db.credentials]\nsecret = \"root\"\ngenerate = true\n";
+        stage.write("stack.toml", &format!("{}\n{credentials}", small_stack(name, 1)));
+        run(&["apply", "--auto-approve"], 0);
+        run(&["plan", "--detailed-exitcode"], 0);
+        let [generated] = <[String; 1]>::try_from(passwords()).expect("one password was set");
+        assert_eq!(generated.len(), 16);
+
+        let key = ObjectKey::namespaced(Kind::Secret, name, "root");
+        let rotate = |password: &str| {
+            let data = json!({ "stringData": { "password": password, "previous": generated } });
+            stage.edit_as("kubectl-patch", &key, &data);
+        };
+        rotate("not.for.IoTDB_of_the_plant");
+        assert!(run(&["plan"], 4).contains("a character that IoTDB does not accept"));
+        rotate(SECOND);
+        assert!(
+            run(&["apply", "--auto-approve"], 0).contains("the previous password is still active")
+        );
+        run(&["plan", "--detailed-exitcode"], 0);
+        assert!(passwords().len() == 2 && passwords().contains(&SECOND.to_owned()));
+
+        run(&["destroy", "--auto-approve"], 0);
+        assert!(
+            stage
+                .observe(&ReadScope { gets: vec![key], ..ReadScope::default() })
+                .objects
+                .is_empty()
+        );
+        for secret in [&generated, &STANDARD.encode(&generated), "_of_the_plant"] {
+            assert!(!output.contains(secret), "a secret is shown: {output}");
+        }
+    }
 }
 
 /// A cluster bootstrapped with a Secret never has the default password. With `connect.url`, no port is forwarded.

@@ -47,6 +47,7 @@ mod ownership;
 mod pages;
 mod pod_options;
 mod pod_patch;
+mod passwords;
 mod preparing;
 mod reasons;
 mod recreated;

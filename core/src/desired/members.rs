@@ -1,5 +1,7 @@
 //! The DNS addresses of a cluster's members, and the container settings that the database engine specifies for each pool.
 
+pub mod password;
+
 use std::collections::BTreeSet;
 
 use db_engine::cluster::{ClientProtocol, ClientSpec, ClusterSpec, PoolSpec, Role, ScaleOut};
@@ -57,7 +59,10 @@ pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
         databases: cluster.databases.clone(),
         split_for: split_targets(stack, cluster),
         seed_host: address(stack, &stack.names.set_name(&cluster.name, seed), 0),
-        clients: ClientSpec { protocols: cluster.expose.ports.clone() },
+        clients: ClientSpec {
+            protocols: cluster.expose.ports.clone(),
+            has_credentials: cluster.credentials.is_some(),
+        },
         is_insecure: cluster.is_insecure,
         serves_tls: cluster.tls.is_some(),
         durability: cluster.durability,
@@ -94,6 +99,7 @@ pub fn database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
         labels,
         port: ports.into_iter().flatten().next().unwrap_or_default(),
         credentials: cluster.credentials.clone(),
+        generates_password: cluster.generates_password,
         certificates: certificates::mount::mounted_key(stack, cluster).map(|secret| secret.name),
         url: cluster.url.clone(),
         secret_settings: secret_settings::for_statements(cluster),

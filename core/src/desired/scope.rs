@@ -22,7 +22,7 @@ pub fn scope(stack: &Stack) -> ReadScope {
         gets.push(ObjectKey::cluster_scoped(Kind::StorageClass, stack.storage_class(tier)));
     }
     gets.extend(stack.clusters.values().filter_map(|cluster| certificates::key(stack, cluster)));
-    for key_of in [network_policy::key, metrics::key] {
+    for key_of in [network_policy::key, metrics::key, members::password::key] {
         gets.extend(stack.clusters.values().filter_map(|cluster| key_of(stack, cluster)));
     }
     let optional = Kind::ALL.into_iter().filter(|it| it.info().listing == KindListing::IfPermitted);

@@ -150,9 +150,10 @@ kinds! {
     Lease("coordination.k8s.io/v1", "leases", Environment, State) { listing: Never, rbac_section: 2 } [
         Always.to("lock the stack").read(&["get"]).apply(&["list", "watch", "create", "update", "delete"]),
     ]
-    /// The Secret that holds a cluster's TLS certificates.
+    /// The Secret that holds a cluster's TLS certificates or its generated password.
     Secret("v1", "secrets", Support, Managed) { listing: Never, rbac_section: 3 } [
         ReadsSecrets.to("read the database credentials and secret settings").on("secrets").read(&["get"]),
+        GeneratesPasswords.to("create the Secret with a generated password").read(&["get"]).dry_run(WRITES).apply(&["delete"]),
         IssuesCertificates.to("manage the TLS certificates, which grant `root` access to the database")
             .read(&["get"]).dry_run(WRITES).apply(&["delete"]),
     ]

@@ -81,6 +81,9 @@ pub const ANNOTATION_RENEWED: &str = "tsinfra.dev/certificates-renewed";
 /// Annotation of a Secret: the comma-separated names that the certificates are valid for.
 pub const ANNOTATION_NAMES: &str = "tsinfra.dev/certificate-names";
 
+/// Annotation of a Secret whose password tsinfra generated: the database user.
+pub const ANNOTATION_PASSWORD_FOR: &str = "tsinfra.dev/generated-password-for";
+
 /// The provisioner of StorageClasses whose volumes are provisioned statically.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 

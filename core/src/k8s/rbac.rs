@@ -16,6 +16,7 @@ pub enum RuleCondition {
     UsesPortForward,
     /// The stack has a cluster with `credentials`, or with a setting that tsinfra reads from a Secret.
     ReadsSecrets,
+    GeneratesPasswords,
     IssuesCertificates,
     /// The stack has a database that tsinfra manages by running the database's CLI inside a pod.
     RunsCommands,

@@ -97,6 +97,9 @@ pub struct DatabaseScope {
     pub port: u16,
     /// The Secret with `user` and `password`, or `None` for the engine's default credentials.
     pub credentials: Option<String>,
+    /// True if tsinfra creates that Secret. While the Secret does not exist, tsinfra logs in with the engine's default credentials.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub generates_password: bool,
     /// The Secret with the cluster's certificates, or `None` if the cluster uses no certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates: Option<String>,

@@ -121,7 +121,9 @@ impl RbacResource {
                     let before = before.map(|it| it.from.name().to_owned());
                     before.chain([cluster.name.clone()])
                 });
-                names.map(|name: String| certificates::name(&name)).collect()
+                let generated = stack.clusters.values().filter(|it| it.generates_password);
+                let passwords = generated.filter_map(|it| it.credentials.clone());
+                names.map(|name: String| certificates::name(&name)).chain(passwords).collect()
             }
             Self::Objects(_) | Self::Core(_) => BTreeSet::new(),
         }
@@ -152,6 +154,7 @@ impl RuleCondition {
             Self::IssuesCertificates => {
                 stack.clusters.values().any(|it| certificates::key(stack, it).is_some())
             }
+            Self::GeneratesPasswords => cluster(|it| it.generates_password),
             Self::RunsCommands => cluster(|it| driver(it.engine).info().runs_commands),
             Self::RestartsProcesses => {
                 cluster(|it| driver(it.engine).info().restart_command.is_some())
@@ -178,6 +181,7 @@ impl RuleCondition {
             Self::HasHelpers => "tiers with `prepare` or `recycle`",
             Self::HasNetworkPolicy => "clusters with `network_policy`",
             Self::HasPodMonitor => "clusters with `metrics.discovery = \"pod-monitor\"`",
+            Self::GeneratesPasswords => "clusters with `credentials.generate`",
             Self::UsesPortForward => "clusters without `connect.url`",
             Self::Repairs => "IoTDB with `durability = \"async\"`",
             Self::ReadsSecrets => {

@@ -25,7 +25,7 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{replication, versions};
 use crate::planner::rules::membership::rollout;
 use crate::planner::steps::databases::change_database::{self, login_id, split_id};
-use crate::planner::steps::databases::clear_stall;
+use crate::planner::steps::databases::{clear_stall, initial_password};
 use crate::planner::steps::pool::{self, PoolOperation};
 use crate::planner::steps::provision::{admit_members, bootstrap_cluster, join};
 use crate::planner::steps::rebalance::redistribute::{self, EvacuationForecast};
@@ -117,6 +117,7 @@ fn change_cluster(
     // Statements may need the new members, and the members that are about to be removed.
     let staying = cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
     let joined = staying.flat_map(|pool| join_steps(name, pool)).collect();
+    let joined = initial_password::set(input, plan, (name, cluster), joined);
     change_database::steps(input, plan, (name, cluster), joined);
     plan.findings.merge(versions::check(input, name, cluster));
     let evacuation = redistribute::forecast_evacuation(input, plan, (name, cluster));
@@ -157,6 +158,9 @@ fn change_cluster(
         }
     }
     plan.steps.reserve(BTreeSet::new());
+    // Clients must not reach a database that still accepts the default password.
+    let (opening, secured) = initial_password::before_clients(input, plan, (name, cluster));
+    plan.steps.order_after(opening, secured);
     for pool in &cluster.pools {
         // The re-creation of a StatefulSet includes its expansions.
         if !has_operation(plan, pool, ChangeOperation::Replace) {

@@ -209,7 +209,8 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     }
     page.pairs(1, "client Service annotations:", &cluster.expose.annotations);
     if let Some(secret) = &cluster.credentials {
-        page.line(1, &format!("credentials: Secret `{secret}`"));
+        let generated = if cluster.generates_password { ", generated if missing" } else { "" };
+        page.line(1, &format!("credentials: Secret `{secret}`{generated}"));
     }
     if let Some(metrics) = &cluster.metrics {
         page.line(1, &format!("metrics discovery: {}", metrics.discovery.as_str()));

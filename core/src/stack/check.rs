@@ -12,6 +12,7 @@ mod moved;
 mod moved_modules;
 mod names;
 mod pod_patch;
+mod passwords;
 mod settings;
 mod tls;
 mod users;
@@ -67,6 +68,7 @@ fn check_all(stack: &Stack, findings: &mut ErrorLog) {
     pod_patch::check(stack, findings);
     exposure::check(stack, findings);
     metrics::check(stack, findings);
+    passwords::check(stack, findings);
     modules::check(stack, findings);
     moved::check(stack, findings);
     moved_modules::check(stack, findings);

@@ -245,6 +245,8 @@ pub struct Cluster {
     /// The Secret with the `user` and `password` that tsinfra logs in with, or `None` for the engine's default
     /// credentials.
     pub credentials: Option<String>,
+    /// Whether tsinfra creates the `credentials` Secret with a random password if the Secret does not exist.
+    pub generates_password: bool,
     /// The URL of the database's REST service, or `None` to port-forward to a pod.
     pub url: Option<String>,
     /// The send rate limit of each member, in bytes per second, while tsinfra migrates region groups. If `None`, the

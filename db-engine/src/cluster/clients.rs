@@ -29,4 +29,6 @@ impl ClientProtocol {
 pub struct ClientSpec {
     /// The protocols that the stack selects. Empty if the stack uses the engine's default ports.
     pub protocols: Vec<ClientProtocol>,
+    /// Whether the stack replaces the vendor's default password.
+    pub has_credentials: bool,
 }

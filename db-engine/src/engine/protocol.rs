@@ -25,9 +25,19 @@ pub trait Protocol: HasEngineInfo {
 
     fn is_login_denied(&self, code: i64) -> bool;
 
-    /// The statement that sets the default user's password. With `None`, the cluster's owner changes the password manually; the
-    /// Secret then only stores the password, and members do not receive it.
+    /// The statement that sets the default user's password. `None` if the engine has no password.
     fn set_password(&self, _password: &str) -> Option<Statement> {
+        None
+    }
+
+    /// Whether members receive the password, and set it when they bootstrap a cluster. Otherwise a new cluster starts with the
+    /// vendor's default password.
+    fn members_receive_password(&self) -> bool {
+        false
+    }
+
+    /// The cache through which a member goes on accepting an old password, if the engine has one.
+    fn login_cache(&self) -> Option<LoginCacheSetting> {
         None
     }
 
@@ -36,6 +46,15 @@ pub trait Protocol: HasEngineInfo {
     /// # Errors
     /// The problem, worded to follow "the password", such as "contains `:`". The text never includes the password.
     fn check_password(&self, password: &str) -> Result<(), Unsupported>;
+}
+
+/// The setting for how long a member caches a successful login.
+#[derive(Clone, Copy, Debug)]
+pub struct LoginCacheSetting {
+    pub name: &'static str,
+    pub default_seconds: u64,
+    /// The value that tsinfra sets in a cluster with `credentials`.
+    pub short_seconds: u64,
 }
 
 #[derive(Clone, Debug)]

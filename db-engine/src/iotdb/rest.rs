@@ -6,6 +6,8 @@
 //! credentials), which use 401. A non-JSON body (an HTML page with status 404, 405, 415 or 500) is not a valid
 //! response.
 
+pub(super) mod password;
+
 use serde_json::{Map, Value, json};
 
 use crate::statement::{Answer, MalformedResponse, Mode, ResultTable, SqlDialect, Statement};

@@ -9,6 +9,7 @@ mod joining;
 mod member;
 mod nodes;
 mod migration;
+mod password;
 mod process;
 mod errors;
 mod regions;
@@ -24,9 +25,10 @@ use serde::{Deserialize, Serialize};
 use errors::{no_quorum, refused, syntax_error, too_many_rows, wrong_endpoint};
 use member::{EXIT_DELAY_MS, IotdbNode, REST_DELAY_MS};
 pub use member::{MemberKind, Ports, StartParameters};
+use password::RootPassword;
 use regions::Regions;
 
-use crate::engine::{self, MemberState, Topology};
+use crate::engine::{self, Login, MemberState, Topology};
 use crate::iotdb::compute::READ_ONLY;
 use crate::iotdb::replication::WAL_FILE_SIZE;
 pub use crate::replica_map::Load;
@@ -69,6 +71,8 @@ pub struct IotdbSim {
     regions: Regions,
     #[serde(default)]
     rows: rows::ReplicationState,
+    #[serde(default)]
+    password: RootPassword,
     /// The target number of data region groups, by database name, as set with `ALTER DATABASE`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     group_counts: BTreeMap<String, u64>,
@@ -101,6 +105,7 @@ impl IotdbSim {
             ttls: BTreeMap::new(),
             regions: Regions::default(),
             rows: rows::ReplicationState::default(),
+            password: RootPassword::VendorDefault,
             group_counts: BTreeMap::new(),
             configured: BTreeMap::new(),
             exiting: BTreeMap::new(),
@@ -114,6 +119,10 @@ impl IotdbSim {
     pub fn adopt_topology(&mut self, observed: &Topology, now_ms: u64) {
         self.bootstrap.cluster_id.clone_from(&observed.cluster_id);
         self.adopt_databases(observed);
+        self.password = match observed.login {
+            Login::Declared => RootPassword::Declared,
+            Login::Previous | Login::VendorDefault => RootPassword::VendorDefault,
+        };
         let highest = observed.members.values().map(|member| member.id).max().unwrap_or(-1);
         self.next_id = self.next_id.max(highest + 1);
         for (_, mut node) in BTreeMap::from(std::mem::take(&mut self.nodes)) {
@@ -269,6 +278,7 @@ impl IotdbSim {
             _ if databases::is_change(&upper) => {
                 self.define_database(dialect, &words).unwrap_or_else(|| syntax_error(text, &words))
             }
+            _ if is_mutation && upper.starts_with("ALTER USER") => self.set_password(text),
             _ if is_mutation && upper.starts_with("MIGRATE") => self.migrate(&words, now_ms),
             _ if is_mutation && upper.starts_with("ALTER") => self.alter(&words),
             _ if is_mutation && upper.starts_with("SET SYSTEM") => {
@@ -390,6 +400,7 @@ fn is_change(upper: &str) -> bool {
         [Some("FLUSH"), None, ..]
             | [Some("DELETE"), Some("DATABASE"), Some(_), None]
             | [Some("REMOVE"), Some("DATANODE" | "CONFIGNODE"), ..]
+            | [Some("ALTER"), Some("USER"), Some("ROOT"), Some("SET")]
             | [Some("MIGRATE"), Some("REGION"), ..]
             | [Some("ALTER"), Some("DATABASE"), Some(_), Some("WITH")]
             | [Some("SET"), Some("SYSTEM"), Some("TO"), Some("READONLY" | "RUNNING")]

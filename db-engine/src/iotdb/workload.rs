@@ -216,6 +216,10 @@ fn env(
         all.extend(defaults.map(|(name, value)| (name.to_owned(), value)));
     }
     all.extend(release_defaults(cluster, pool));
+    if cluster.clients.has_credentials && pool.role != Role::Control {
+        let cache = rest::password::LOGIN_CACHE;
+        all.insert(cache.name.to_owned(), cache.short_seconds.to_string());
+    }
     let reserved = |name: &str| RESERVED.iter().any(|&(it, _)| it == name);
     for (name, value) in cluster.settings.iter().chain(&pool.settings) {
         if !reserved(name) {

@@ -9,6 +9,7 @@ use super::cluster::SimCluster;
 use tsinfra_core::certificates::{
     EXPIRY_KEY, SERVER_FILES, expiry, issue as issue_of, renewed_issue, served, stored_expiry,
 };
+use tsinfra_core::desired::members::password;
 use tsinfra_core::k8s::object::{Kind, ObjectKey};
 use tsinfra_core::observed::{DatabaseScope, SuppliedCertificate};
 
@@ -17,7 +18,7 @@ const ISSUE_KEY: &str = "issue";
 
 /// Issues the certificates that a Secret requests, unless it already has them.
 pub(super) fn issue(cluster: &mut SimCluster, key: &ObjectKey) {
-    if key.kind != Kind::Secret {
+    if key.kind != Kind::Secret || cluster.get(key).and_then(password::generated_for).is_some() {
         return;
     }
     let now: Timestamp = cluster.timestamp().parse().unwrap_or(Timestamp::UNIX_EPOCH);

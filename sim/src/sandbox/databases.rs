@@ -196,7 +196,13 @@ fn query_topology(
     super::certificates::handshake(cluster, scope, pod)
         .map_err(|why| format!("{}: {why}", key.name))?;
     let is_password_set = cluster.databases.get(&name).is_some_and(|sim| sim.password().is_some());
-    if is_password_set && scope.credentials.is_none() {
+    // The sandbox assumes that a Secret exists, unless tsinfra is to generate it.
+    let exists = |name: &String| {
+        cluster.get(&ObjectKey::namespaced(Kind::Secret, &scope.namespace, name)).is_some()
+    };
+    let has_secret =
+        scope.credentials.as_ref().is_some_and(|name| !scope.generates_password || exists(name));
+    if is_password_set && !has_secret {
         return Err(format!("{} rejected the default password", key.name).into());
     }
     let query = |statements: &[Statement]| {

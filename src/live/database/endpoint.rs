@@ -92,6 +92,7 @@ async fn real_kaiwudb_matches_engine() {
         labels: crate::k8s::object::Labels::new(),
         port: workload::PORT,
         credentials: None,
+        generates_password: false,
         certificates: directory.as_ref().map(|_| "certificates".to_owned()),
         url: Some(url.clone()),
         secret_settings: Default::default(),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
-use db_engine::engine::Protocol;
-use db_engine::statement::{Answer, Mode, Statement};
+use db_engine::engine::{Login, Protocol};
+use db_engine::statement::{Answer, HIDDEN, Mode, Statement};
 use tokio::time::timeout;
 
 use super::login::{LoginCandidates, logins};
@@ -128,6 +128,16 @@ pub(super) async fn send_on_session(
     sent: &Cell<bool>,
     is_past_deadline: impl Fn() -> bool,
 ) -> Result<Answer, QueryError> {
+    let sets_password = session.engine.set_password(HIDDEN).as_ref() == Some(statement);
+    if sets_password && !logins.has_password() {
+        return Err(QueryError::AllMembers(
+            "the credentials Secret does not exist".to_owned().into(),
+        ));
+    }
+    // The password is already set, or the Secret names a user whose password tsinfra does not manage.
+    if sets_password && session.has_declared_login() {
+        return Ok(Answer::Accepted);
+    }
     let completed = logins.with_password(session.engine, statement);
     session.prepare(&completed).await?;
     if is_past_deadline() {
@@ -136,7 +146,14 @@ pub(super) async fn send_on_session(
         ));
     }
     sent.set(true);
-    Ok(logins.redact_password(session.send_redacted(&completed, &statement.redacted()).await?))
+    let answer = session.send_redacted(&completed, &statement.redacted()).await;
+    if sets_password {
+        // IoTDB's login cache may accept the old password for hours, so the next login must try the new password first.
+        logins.remember(Login::Declared);
+    }
+    let answer =
+        answer.map_err(|why| if sets_password { logins.redact_error(why) } else { why })?;
+    Ok(logins.redact_password(answer))
 }
 
 #[cfg(test)]

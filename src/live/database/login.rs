@@ -17,9 +17,13 @@ use crate::observed::DatabaseScope;
 /// The Secret key that holds the previous password during a rotation.
 const PREVIOUS_KEY: &str = "previous";
 
+const REDACTED: &str = "(message redacted because it contains part of the password)";
+
 /// The credentials to try when logging in to a database: those that the stack declares, and fallbacks.
 pub(crate) struct LoginCandidates<'a> {
     declared: DatabaseCredentials,
+    /// What a successful login with `declared` shows: [`Login::VendorDefault`] while a generated Secret does not exist yet.
+    origin: Login,
     /// The previous and the vendor's default credentials, which may work until the stack's password is set in the database.
     fallbacks: Vec<(Login, DatabaseCredentials)>,
     /// The password that the stack declares, or `None` if the stack names no Secret and uses the vendor's default.
@@ -30,7 +34,13 @@ pub(crate) struct LoginCandidates<'a> {
 impl LoginCandidates<'_> {
     pub(super) fn new(user: &str, password: &str) -> Self {
         let declared = DatabaseCredentials::new(user, password);
-        Self { declared, fallbacks: Vec::new(), password: None, cache_entry: None }
+        Self {
+            declared,
+            origin: Login::Declared,
+            fallbacks: Vec::new(),
+            password: None,
+            cache_entry: None,
+        }
     }
 
     /// Returns the credentials that the stack declares.
@@ -42,7 +52,7 @@ impl LoginCandidates<'_> {
     pub(super) fn in_order(&self) -> Vec<(Login, &DatabaseCredentials)> {
         let fallbacks = self.fallbacks.iter().map(|(origin, login)| (*origin, login));
         let mut all: Vec<_> =
-            std::iter::once((Login::Declared, &self.declared)).chain(fallbacks).collect();
+            std::iter::once((self.origin, &self.declared)).chain(fallbacks).collect();
         let last = self.cache_entry.as_ref().and_then(|(last, cluster_key)| {
             last.0.lock().unwrap_or_else(PoisonError::into_inner).get(cluster_key).copied()
         });
@@ -70,15 +80,26 @@ impl LoginCandidates<'_> {
         statement_with_password.unwrap_or_else(|| statement.clone())
     }
 
+    /// Whether the stack's Secret has supplied a password that can be set.
+    pub(super) fn has_password(&self) -> bool {
+        self.password.is_some()
+    }
+
+    /// Redacts an error that quotes the password, such as an unparsable response.
+    pub(super) fn redact_error(&self, message: String) -> String {
+        match &self.password {
+            Some(password) if leaks_password(&message, password) => REDACTED.to_owned(),
+            _ => message,
+        }
+    }
+
     /// Redacts an error message that quotes the password. A database may quote the statement that it rejects.
     pub(super) fn redact_password(&self, answer: Answer) -> Answer {
         match (answer, &self.password) {
             (Answer::Refused { code, message }, Some(password))
                 if leaks_password(&message, password) =>
             {
-                let message =
-                    "(message redacted because it contains part of the password)".to_owned();
-                Answer::Refused { code, message }
+                Answer::Refused { code, message: REDACTED.to_owned() }
             }
             (answer, _) => answer,
         }
@@ -99,11 +120,15 @@ pub(super) async fn logins<'a>(
     api: &'a ApiClient,
     scope: &DatabaseScope,
 ) -> Result<LoginCandidates<'a>, String> {
-    let Some(name) = &scope.credentials else {
-        let (user, password) = driver(scope.engine).info().default_login;
-        return Ok(LoginCandidates::new(user, password));
+    let (user, password) = driver(scope.engine).info().default_login;
+    let default = LoginCandidates::new(user, password);
+    let Some(name) = &scope.credentials else { return Ok(default) };
+    let (address, secret) = match secret::read(api, scope, (name, "credentials")).await {
+        Err(_) if scope.generates_password && secret::is_missing(api, scope, name).await => {
+            return Ok(LoginCandidates { origin: Login::VendorDefault, ..default });
+        }
+        read => read?,
     };
-    let (address, secret) = secret::read(api, scope, (name, "credentials")).await?;
     let read = read_logins(&secret, scope.engine).map_err(|why| format!("{address} {why}"))?;
     let cluster_key = (scope.namespace.clone(), scope.cluster.clone());
     Ok(LoginCandidates { cache_entry: Some((&api.last_login, cluster_key)), ..read })
@@ -156,7 +181,7 @@ pub(crate) fn read_logins(
     let (default_user, default) = driver(engine).info().default_login;
     if user == default_user && driver(engine).set_password(HIDDEN).is_some() {
         // Members receive the untrimmed value, so they would use a different password than tsinfra.
-        if raw_password.ends_with('\n') {
+        if driver(engine).members_receive_password() && raw_password.ends_with('\n') {
             return Err("has a trailing newline in `password`, which the members would treat as part of the password. \
                  Re-create the Secret with --from-literal, or from a file without a trailing newline"
                 .to_owned());
@@ -167,7 +192,13 @@ pub(crate) fn read_logins(
         }
         fallbacks.push((Login::VendorDefault, DatabaseCredentials::new(&user, default)));
     }
-    Ok(LoginCandidates { declared, fallbacks, password: Some(password), cache_entry: None })
+    Ok(LoginCandidates {
+        declared,
+        origin: Login::Declared,
+        fallbacks,
+        password: Some(password),
+        cache_entry: None,
+    })
 }
 
 #[cfg(test)]
@@ -220,7 +251,11 @@ mod tests {
         }
         let quote = "has a `password` that contains `'`, which the TDengine image does not accept";
         assert_eq!(check_secret("it's-Plant1", EngineKind::Tdengine).as_deref(), Some(quote));
-        assert_eq!(check_secret("it's-Plant1", EngineKind::Iotdb), None);
+        for rejected in ["it's-Plant1", "abc", &"a".repeat(33)] {
+            let reason = check_secret(rejected, EngineKind::Iotdb).expect("IoTDB rejects it");
+            assert!(reason.contains("IoTDB") && !reason.contains(rejected), "{reason}");
+        }
+        assert_eq!(check_secret("-_!@#$%^&*()+=aZ9\n", EngineKind::Iotdb), None);
         let with_newline = check_secret("Plant-root1\n", EngineKind::Tdengine)
             .expect("a trailing newline is accepted");
         assert!(with_newline.starts_with("has a trailing newline"), "{with_newline}");

@@ -24,6 +24,11 @@ pub(super) async fn read(
     }
 }
 
+/// Whether the API server confirms that a Secret does not exist.
+pub(super) async fn is_missing(api: &ApiClient, scope: &DatabaseScope, name: &str) -> bool {
+    matches!(api.find(&ObjectKey::namespaced(Kind::Secret, &scope.namespace, name)).await, Ok(None))
+}
+
 /// Decodes the value of `key` in a Secret. The error is worded to follow the Secret's name, as in "has no key".
 pub(super) fn decode_key(secret: &Value, key: &str) -> Result<Vec<u8>, String> {
     let encoded = secret["data"][key].as_str().ok_or(format!("has no key `{key}`"))?;

@@ -42,6 +42,11 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
         Self { connections, engine, logins, login: logins.declared() }
     }
 
+    /// Whether the session uses the credentials that the stack declares, and not a fallback.
+    pub(super) fn has_declared_login(&self) -> bool {
+        std::ptr::eq(self.login, self.logins.declared())
+    }
+
     /// Ends the session, and returns a connection that the next session can reuse.
     pub(super) fn into_idle(self) -> Option<IdleConnection> {
         self.connections.into_idle()

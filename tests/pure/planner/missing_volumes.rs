@@ -54,7 +54,7 @@ fn remaining_claims(world: &MonitoredWorld) -> Vec<ObjectKey> {
 fn stateful_set_update_does_not_wait_for_replacement_volume() {
     let consents = LOST.map(str::to_owned);
     let protected = |text: &str| {
-        let lines = "protect = true\ncredentials = { secret = \"root\" }\n";
+        let lines = "protect = true\n";
         changed(text, "[cluster.history]\n", &format!("[cluster.history]\n{lines}"))
     };
     let one_more = |text: &str| {

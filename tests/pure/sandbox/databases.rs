@@ -35,6 +35,7 @@ fn view(sandbox: &Sandbox) -> DatabaseView {
         labels: [("pool".to_owned(), "plant-data".to_owned())].into(),
         port: 18_080,
         credentials: None,
+        generates_password: false,
         certificates: None,
         url: None,
         secret_settings: Default::default(),

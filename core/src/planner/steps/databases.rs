@@ -2,5 +2,6 @@
 
 pub mod unblock_database;
 pub mod change_database;
+pub mod initial_password;
 pub mod clear_stall;
 pub mod repair_replicas;

@@ -87,7 +87,7 @@ const COMMON_KEYS: [Key; 10] = [
         "credentials",
         ValueType::Table(|| CREDENTIALS.into()),
         "Names the Secret with the credentials that tsinfra uses to log in to the database. \
-         KaiwuDB does not accept this key, because tsinfra logs in to KaiwuDB with a client \
+         tsinfra sets the password of `root` from this Secret. KaiwuDB does not accept this key, because tsinfra logs in to KaiwuDB with a client \
          certificate.",
     )
     .default("the vendor's default user")
@@ -159,14 +159,22 @@ pub(in crate::stack) const IMAGE: [Key; 4] = [
     .example("[\"registry-login\"]"),
 ];
 
-pub(in crate::stack) const CREDENTIALS: [Key; 1] = [Key::new(
+pub(in crate::stack) const CREDENTIALS: [Key; 2] = [Key::new(
     "secret",
     ValueType::Text,
     "The name of a Secret with the keys `user` and `password`. The credentials themselves never \
      appear in the stack.",
 )
 .required()
-.example("\"history-root\"")];
+.example("\"history-root\""),
+Key::new(
+    "generate",
+    ValueType::Bool,
+    "If `true`, tsinfra creates the Secret with a random password, unless the Secret exists. tsinfra never changes the \
+     Secret, and deletes it only together with the cluster's data.",
+)
+.default("`false`")
+.example("true")];
 
 pub(in crate::stack) const CONNECT: [Key; 1] = [Key::new(
     "url",

@@ -87,10 +87,11 @@ pub(super) fn read(name: String, value: &Value<'_>, findings: &mut ErrorLog) -> 
     let credentials = table.get("credentials", findings);
     let credentials = credentials
         .and_then(|value| TomlTable::from_value(&value, &language::CREDENTIALS, findings));
-    if let Some(credentials) = credentials
-        && let Some(value) = credentials.require("secret", SECRET_EXAMPLE, findings)
-    {
-        cluster.credentials = read_secret(&value, findings);
+    if let Some(credentials) = credentials {
+        let secret = credentials.require("secret", SECRET_EXAMPLE, findings);
+        cluster.credentials = secret.and_then(|value| read_secret(&value, findings));
+        let generate = credentials.get("generate", findings).and_then(|it| it.boolean(findings));
+        cluster.generates_password = generate == Some(true);
     }
     cluster.url = read_url(&table, findings);
     cluster.tls = super::tls::read(&table, &cluster, findings);
@@ -122,6 +123,7 @@ fn placeholder(name: String) -> Cluster {
         protect: None,
         image: Image::default(),
         credentials: None,
+        generates_password: false,
         url: None,
         migration_speed: None,
         is_insecure: false,

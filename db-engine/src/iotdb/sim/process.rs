@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{IotdbBootstrap, IotdbSim, MemberKind, Ports, StartParameters};
+use super::{IotdbBootstrap, IotdbSim, MemberKind, Ports, RootPassword, StartParameters};
 use crate::engine::Topology;
 use crate::iotdb::compute::{READ_ONLY, STATUS_VARIABLE};
 use crate::iotdb::replication::WAL_MODE;
@@ -74,6 +74,14 @@ impl Simulation for IotdbSim {
 
     fn is_ready(&self, address: &str, now_ms: u64) -> bool {
         self.cluster_at(address).is_port_open(address, now_ms)
+    }
+
+    fn password(&self) -> Option<Option<&str>> {
+        match &self.password {
+            RootPassword::Declared => None,
+            RootPassword::VendorDefault => Some(None),
+            RootPassword::Set(password) => Some(Some(password)),
+        }
     }
 
     fn serves(&self, address: &str, now_ms: u64) -> bool {

@@ -1,8 +1,11 @@
 //! Creates an object. If the response is lost, checks whether the object exists before retrying.
 
+use std::borrow::Cow;
+
 use serde_json::Value;
 
 use super::attempts::{MAX_ATTEMPTS, retries_exhausted};
+use crate::desired::members::password::generated_for;
 use crate::k8s::fields::changed_fields;
 use crate::k8s::object::{
     ANNOTATION_RESTARTED, FIELD_MANAGER, Kind, LABEL_STACK, ObjectKey, annotation,
@@ -12,6 +15,7 @@ use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::read::listing::live_object;
 use crate::live::write::certificates::with_certificates;
 use crate::live::write::ownership::{KeptFields, migrate_ownership};
+use crate::live::write::password::with_password;
 use crate::live::write::requests::{WriteMode, create, create_by_apply, is_unknown_field};
 use crate::observed::LiveObject;
 use crate::world::WriteError;
@@ -25,7 +29,11 @@ pub(super) async fn create_object(
 ) -> Result<(), WriteError> {
     let operation = format!("creating {object}");
     let attributes = request_attributes("create", object.kind, object.namespace.as_deref());
-    let sent = with_certificates(object, manifest, None).map_err(WriteError::Denied)?;
+    let sent = match generated_for(manifest) {
+        Some(user) => with_password(manifest, user).map(Cow::Owned),
+        None => with_certificates(object, manifest, None),
+    };
+    let sent = sent.map_err(WriteError::Denied)?;
     let mut last_error: Option<ApiError> = None;
     for attempt in 0..MAX_ATTEMPTS {
         let error = match (send(api, object, &sent).await, &last_error) {

@@ -1,13 +1,21 @@
 //! Checks for unusable credentials, default passwords and unprotected databases.
 
+use db_engine::cluster::Role;
 use db_engine::drivers::driver;
-use db_engine::statement::HIDDEN;
+use db_engine::engine::Login;
+use serde_json::Value;
 
 use crate::desired::certificates;
+use crate::desired::members::password;
 use crate::k8s::object::{Kind, ObjectKey};
+use crate::observed::replication::variable;
 use crate::plan::rule::Rule;
-use crate::planner::findings::Findings;
+use crate::planner::facts::objects::differences::restarts_members;
+use crate::planner::facts::objects::ownership;
+use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::stack::addresses::object_name_for;
 use crate::stack::{Cluster, ExposeKind, Stack};
 
 /// Refuses invalid credentials. A cluster bootstrapped with them would reject both tsinfra and its own members.
@@ -93,11 +101,69 @@ fn has_default_password(cluster: &Cluster) -> bool {
 }
 
 fn fix(cluster: &Cluster) -> String {
-    let engine = driver(cluster.engine);
-    let (user, _) = engine.info().default_login;
-    let first = match engine.set_password(HIDDEN) {
-        Some(_) => "Store a new password in a Secret".to_owned(),
-        None => format!("Change the password of `{user}`, store it in a Secret"),
+    let name = object_name_for(&cluster.name);
+    format!("Set `credentials = {{ secret = \"{name}-root\", generate = true }}` in the cluster.")
+}
+
+/// Refuses to generate a password for a database that may already have one: the new password would not work.
+pub fn check_missing_secret(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let secret = password::key(input.stack, cluster.declared);
+    let Some(secret) = secret.filter(|key| !input.observed.objects.contains_key(key)) else {
+        return found;
     };
-    format!("{first}, and set the cluster's `credentials` to that Secret.")
+    let has_default =
+        input.observed.topology(cluster.name).is_some_and(|it| it.login == Login::VendorDefault);
+    let has_members = ownership::owned_by_cluster(input, cluster.name)
+        .any(|(key, _)| matches!(key.kind, Kind::StatefulSet | Kind::PersistentVolumeClaim));
+    if has_members && !has_default {
+        let reason = format!(
+            "the Secret does not exist, and tsinfra cannot log in to {} with the vendor's default password. A new \
+             password would not match the existing database",
+            cluster.address
+        );
+        let help = "restore the Secret from a backup, or create it with the keys `user` and `password` and the current \
+             password. If the database is down and has the default password, apply once without `credentials`";
+        found.block(secret, Rule::Credentials, reason, help);
+    }
+    found
+}
+
+/// Warns if members go on accepting the old password from their login cache after this plan changes the password.
+pub fn warn_cached_login(input: &PlanInput<'_>, changes: &Changes) -> Findings {
+    let mut found = Findings::default();
+    for (name, cluster) in &input.desired.clusters {
+        let is_changed =
+            input.observed.topology(name).is_some_and(|it| it.login != Login::Declared);
+        let Some(cache) = driver(cluster.database.engine).login_cache().filter(|_| is_changed)
+        else {
+            continue;
+        };
+        let seconds = |pod: &Value| {
+            variable(pod, cache.name)
+                .and_then(|it| it.parse().ok())
+                .unwrap_or(cache.default_seconds)
+        };
+        let restarts = |set: &ObjectKey| {
+            changes
+                .get(set)
+                .is_some_and(|it| it.fields.iter().any(|field| restarts_members(input, set, field)))
+        };
+        let serving = cluster
+            .pools
+            .iter()
+            .filter(|pool| pool.role != Role::Control && !restarts(&pool.stateful_set));
+        let pods = serving.flat_map(|pool| input.observed.pods_of(&pool.stateful_set));
+        let longest: Option<u64> = pods.map(|(_, pod)| seconds(&pod.value)).max();
+        if let Some(longest) = longest.filter(|longest| *longest > cache.short_seconds) {
+            let address = input.stack.cluster_address(name);
+            found.note(format!(
+                "Warning: the REST service of {address} accepts the old password for up to {longest} seconds after the \
+                 change (`{}`). To reject the old password sooner, run `tsinfra restart STACK {address}` after this \
+                 apply.",
+                cache.name
+            ));
+        }
+    }
+    found
 }

@@ -14,7 +14,7 @@ use crate::desired::{DesiredCluster, DesiredPool, members};
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::plan::rule::Rule;
 use crate::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
-use crate::planner::draft::PlanDraft;
+use crate::planner::draft::{PlanDraft, create_id};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{database, database_consents};
 use crate::planner::rules::{self};
@@ -168,7 +168,9 @@ pub fn add_password_step(
         Some(secret) => password_change(input, declared, secret, topology.login),
     };
     let Some((change, pool)) = change.zip(cluster.seed_pool()) else { return };
-    let step = step(input, cluster, (name, pool), change, BTreeSet::new());
+    let secret = members::password::key(input.stack, declared);
+    let after = secret.iter().map(|key| create_id(key).if_planned()).collect();
+    let step = step(input, cluster, (name, pool), change, after);
     // The password is set even if the database is busy, because members may need it to recover.
     let step = step.map(|step| Step { expects: Vec::new(), ..step });
     if let Some(step) = step {
@@ -176,7 +178,7 @@ pub fn add_password_step(
     }
 }
 
-/// Returns the change that sets the database password, or `None` if the declared password is active, as in a new cluster.
+/// Returns the change that sets the database password, or `None` if the declared password is active.
 fn password_change(
     input: &PlanInput<'_>,
     cluster: &Cluster,

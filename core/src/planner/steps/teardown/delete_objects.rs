@@ -16,7 +16,7 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::failed_members;
 use crate::planner::rules::objects::consent;
 use crate::planner::steps::teardown::remove::{delete, deletion};
-use crate::planner::steps::teardown::{delete_storage, purge_data};
+use crate::planner::steps::teardown::{delete_password, delete_storage, purge_data};
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
 
 const STACK_DESTROYED: &str = "the stack is being destroyed";
@@ -65,6 +65,7 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     };
     let undeclared: Vec<(&ObjectKey, &LiveObject)> = ownership::owned(input)
         .filter(|(key, _)| !input.desired.objects.contains_key(key) && !stays(key))
+        .filter(|(_, live)| !delete_password::is_password(live))
         .collect();
     let undeclared_cluster = |live: &LiveObject| {
         let name = live.label(LABEL_CLUSTER)?;
@@ -129,10 +130,13 @@ fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, be
     }
     let mut stopped: BTreeSet<StepId> = sets.iter().map(|(key, _)| delete_id(key)).collect();
     stopped.extend(orphans.keys().map(stopped_id));
-    for object in of_cluster.iter().filter(|(key, _)| key.kind.info().phase == KindPhase::Support) {
+    let supporting =
+        of_cluster.iter().filter(|(key, _)| key.kind.info().phase == KindPhase::Support);
+    for object in supporting.filter(|(_, live)| !delete_password::is_password(live)) {
         delete(plan, *object, because, stopped.clone());
     }
     purge_data::delete_claims(input, plan, &of_cluster, &stopped);
+    delete_password::steps(input, plan, &of_cluster, because, &stopped);
     plan.findings.merge(failed_members::note_stuck_pods(input, cluster));
     plan.findings.merge(consent::report_unlabeled_claims(input, &sets));
 }

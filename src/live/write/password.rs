@@ -1,0 +1,63 @@
+//! Generates a database password, just before its Secret is created.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+/// Some TDengine releases accept at most 16 characters. With one fixed character, a password has about 89 random bits.
+const LENGTH: usize = 16;
+
+/// The one symbol, which satisfies rules that require a special character. It needs no quoting in SQL, a shell or a URL.
+const SYMBOL: char = '_';
+
+/// The number of candidates to draw. About 7% lack one kind of character.
+const ATTEMPTS_MAX: usize = 64;
+
+/// Returns the manifest of a Secret, with `user` and a random password as its data.
+pub(crate) fn with_password(manifest: &Value, user: &str) -> Result<Value, String> {
+    let password = generate()
+        .ok_or("cannot generate a password: the system's random number generator failed")?;
+    let mut manifest = manifest.clone();
+    manifest["data"] =
+        json!({ "user": STANDARD.encode(user), "password": STANDARD.encode(password) });
+    Ok(manifest)
+}
+
+fn generate() -> Option<String> {
+    let random = rustls::crypto::ring::default_provider().secure_random;
+    for _ in 0..ATTEMPTS_MAX {
+        let mut bytes = [0; 16 * LENGTH];
+        random.fill(&mut bytes).ok()?;
+        // Discarding the other bytes keeps all letters and digits equally likely.
+        let characters = bytes.into_iter().filter(u8::is_ascii_alphanumeric).map(char::from);
+        let mut password: String = characters.take(LENGTH - 1).collect();
+        let kinds = [char::is_ascii_lowercase, char::is_ascii_uppercase, char::is_ascii_digit];
+        if password.len() == LENGTH - 1
+            && kinds.iter().all(|is_kind| password.chars().any(|it| is_kind(&it)))
+        {
+            password.insert(LENGTH / 2, SYMBOL);
+            return Some(password);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use db_engine::cluster::EngineKind;
+    use db_engine::drivers::driver;
+
+    use super::*;
+
+    #[test]
+    fn passwords_differ_and_suit_every_engine() {
+        let passwords: BTreeSet<String> = (0..500).filter_map(|_| generate()).collect();
+        assert_eq!(passwords.len(), 500);
+        for password in &passwords {
+            assert!(password.len() == LENGTH && password.contains(|it: char| it.is_ascii_digit()));
+            assert!(EngineKind::ALL.iter().all(|it| driver(*it).check_password(password).is_ok()));
+        }
+    }
+}
