@@ -36,10 +36,9 @@ fn api_server_assigns_and_judges_node_ports() {
         }
         run(&expose, &["plan", "--detailed-exitcode"], 0);
     }
-    let refused = run("port = 40667", &["plan"], 4);
-    assert!(
-        refused.contains("valid ports is 30000-32767") && refused.contains("a port in that range"),
-        "{refused}"
-    );
+    // A dry run accepts any port, so only the apply fails.
+    let output = run("port = 40667", &["apply", "--auto-approve"], 3);
+    assert!(output.contains("outside the default range"), "{output}");
+    assert!(output.contains("valid ports is 30000-32767"), "{output}");
     run("", &["destroy", "--auto-approve"], 0);
 }

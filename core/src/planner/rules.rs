@@ -44,6 +44,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(login::warn_insecure),
     Check::Stack(login::warn),
     Check::Cluster(databases::clients::note_unexposed),
+    Check::Cluster(databases::clients::note_node_port),
     Check::Stack(databases::clients::warn_outputs),
     Check::Cluster(certificates::check),
     Check::Cluster(databases::client_tls::check),

@@ -7,8 +7,11 @@ use crate::names;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
-use crate::stack::Pool;
 use crate::stack::addresses::ResourceAddress;
+use crate::stack::{ExposeKind, Pool};
+
+/// The default of the API server's `--service-node-port-range`.
+const NODE_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
 
 /// Notes each protocol that `settings` switch on, but that the client Service does not offer.
 pub fn note_unexposed(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
@@ -31,6 +34,25 @@ pub fn note_unexposed(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
             );
             found.note_for([&service], note);
         }
+    }
+    found
+}
+
+/// Notes a new node port outside the default range. A dry run does not check the range (observed on Kubernetes 1.36.3).
+pub fn note_node_port(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let ExposeKind::NodePort(Some(port)) = cluster.declared.expose.kind else { return found };
+    let service = services::client_key(input.stack, cluster.declared);
+    let mut held =
+        input.observed.objects.get(&service).into_iter().flat_map(|it| it.as_service().ports());
+    if !NODE_PORTS.contains(&port) && !held.any(|it| it.node_port() == Some(port.into())) {
+        let (first, last) = NODE_PORTS.into_inner();
+        let note = format!(
+            "Node port {port} of {} is outside the default range, {first} to {last}. The apply fails unless the API \
+             server's `--service-node-port-range` includes the port.",
+            cluster.address
+        );
+        found.note_for([&service], note);
     }
     found
 }
