@@ -134,7 +134,8 @@ impl ClusterAccess<'_> {
             Some(_) => ("\"$DB_USER\"", "\"$DB_PASSWORD\""),
             None => engine.info().default_login,
         };
-        let certificates = certificates::key(self.stack, self.cluster).map(|_| CERTIFICATES);
+        let certificates =
+            certificates::mount::mounted_key(self.stack, self.cluster).map(|_| CERTIFICATES);
         let command = ports.iter().find_map(|&(protocol, port)| {
             let endpoint = ClientEndpoint { host, port, user, password, is_inside, certificates };
             engine.client_command(protocol, &endpoint)
@@ -154,10 +155,12 @@ impl ClusterAccess<'_> {
                 rows.push((key, format!("{variable}=$({read} | base64 -d)")));
             }
         }
-        if certificates::key(self.stack, self.cluster).is_some() {
+        if certificates::mount::mounted_key(self.stack, self.cluster).is_some() {
             let address = self.stack.cluster_address(&self.cluster.name);
             let command = format!("connect STACK {} --certs {CERTIFICATES}", address.name());
             rows.push(("certificates", escape_untrusted(&invocation.command(&command))));
+            let convert = driver(self.cluster.engine).trust_store_command(CERTIFICATES);
+            rows.extend(convert.map(|command| ("trust store", command)));
         }
         rows
     }

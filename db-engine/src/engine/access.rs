@@ -15,6 +15,11 @@ pub trait ClientAccess {
     /// A shell command that connects to the database. `None` if the protocol has no such command, or cannot work from there.
     fn client_command(&self, protocol: ClientProtocol, to: &ClientEndpoint<'_>) -> Option<String>;
 
+    /// A shell command that converts the certificates in a directory into the format that the connection command needs.
+    fn trust_store_command(&self, _dir: &str) -> Option<String> {
+        None
+    }
+
     /// What a client must change to use a protocol if it cannot resolve the members' DNS names, in full sentences.
     fn outside_advice(&self, _: ClientProtocol) -> Option<&'static str> {
         None

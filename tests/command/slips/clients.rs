@@ -103,6 +103,24 @@ fn mqtt_is_switched_on_only_by_exposing_it() {
 }
 
 #[test]
+fn connection_commands_use_tls() {
+    let secured = iotdb() + "tls.generate = true\n";
+    let project = Project::new(&secured);
+    let output = project.run("apply --auto-approve", 0);
+    for words in
+        ["-usessl true -ts certs/truststore.p12", "--certs certs", "-keystore certs/truststore.p12"]
+    {
+        assert!(output.contains(words), "{words}: {output}");
+    }
+    project.edit(&(secured + "expose = { kind = \"cluster-ip\", ports = [\"rest\"] }\n"));
+    project.assert_prints(
+        "apply --auto-approve",
+        0,
+        "--cacert certs/ca.crt https://127.0.0.1:18080/",
+    );
+}
+
+#[test]
 fn invalid_ports_are_reported() {
     let expose = |ports: &str| format!("expose = {{ kind = \"node-port\", ports = {ports} }}\n");
     let moved_port = expose(r#"["mqtt"]"#) + "iotdb.settings.mqtt_port = 1884\n";

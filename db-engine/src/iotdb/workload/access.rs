@@ -16,6 +16,10 @@ const MQTT_SETTINGS: [(&str, &str); 3] =
 /// in `/iotdb/sbin`, which is read-only.
 const MQTT_DIR: (&str, &str) = ("mqtt", "/iotdb/sbin/data");
 
+/// The Java trust store for IoTDB's shell. It holds only the public CA certificate, so its password is not a secret.
+const TRUST_STORE: &str = "truststore.p12";
+const TRUST_STORE_PASSWORD: &str = "changeit";
+
 impl ClientAccess for Iotdb {
     fn client_protocols(&self) -> &'static [(ClientProtocol, Port)] {
         &[
@@ -33,16 +37,33 @@ impl ClientAccess for Iotdb {
     }
 
     fn client_command(&self, protocol: ClientProtocol, to: &ClientEndpoint<'_>) -> Option<String> {
-        let ClientEndpoint { host, port, user, password, .. } = to;
+        let ClientEndpoint { host, port, user, password, certificates, .. } = to;
         match protocol {
             ClientProtocol::Native => {
-                Some(format!("start-cli.sh -h {host} -p {port} -u {user} -pw {password}"))
+                let tls = certificates.map(|dir| {
+                    format!(" -usessl true -ts {dir}/{TRUST_STORE} -tpw {TRUST_STORE_PASSWORD}")
+                });
+                Some(format!(
+                    "start-cli.sh -h {host} -p {port} -u {user} -pw {password}{}",
+                    tls.unwrap_or_default()
+                ))
             }
-            ClientProtocol::Rest => Some(format!(
-                "curl -u {user}:{password} --json '{{\"sql\":\"SHOW VERSION\"}}' http://{host}:{port}/rest/v2/query"
-            )),
+            ClientProtocol::Rest => {
+                let start = certificates
+                    .map_or("http".to_owned(), |dir| format!("--cacert {dir}/ca.crt https"));
+                let query = r#"-H 'Content-Type: application/json' -d '{"sql":"SHOW VERSION"}'"#;
+                Some(format!(
+                    "curl -u {user}:{password} {query} {start}://{host}:{port}/rest/v2/query"
+                ))
+            }
             ClientProtocol::Mqtt | ClientProtocol::Ui => None,
         }
+    }
+
+    fn trust_store_command(&self, dir: &str) -> Option<String> {
+        Some(format!(
+            "keytool -importcert -noprompt -file {dir}/ca.crt -keystore {dir}/{TRUST_STORE} -storepass {TRUST_STORE_PASSWORD}"
+        ))
     }
 
     fn outside_advice(&self, protocol: ClientProtocol) -> Option<&'static str> {
