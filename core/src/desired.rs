@@ -10,7 +10,7 @@ pub mod labels;
 pub mod member_pod;
 pub mod members;
 pub mod naming;
-mod pending_restart;
+pub mod pending_restart;
 pub mod pod;
 pub mod preparation;
 pub mod protection;

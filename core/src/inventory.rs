@@ -115,12 +115,27 @@ pub struct ClusterState {
     /// True if tsinfra lowered the WAL file size to clear stalled replication, and still has to restore the original size.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_wal_size_lowered: bool,
+    /// The settings that statements have changed in running members, by pod name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub online_settings: BTreeMap<String, OnlineSettings>,
     /// The latest unclean stop of each member that replicates asynchronously, by pod name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unclean_stops: BTreeMap<String, UncleanStop>,
     /// The members that lost their data when the cluster was destroyed, if other members' data was retained.
     #[serde(rename = "deleted", default, skip_serializing_if = "BTreeSet::is_empty")]
     pub deleted_members: BTreeSet<String>,
+}
+
+/// The last statement that changed the settings of a running member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OnlineSettings {
+    /// The UID of the pod.
+    pub uid: String,
+    /// The start time of the container that received the statement.
+    pub started_at: String,
+    pub values: BTreeMap<String, String>,
+    /// False until the member has accepted the statement. The member then has either the old or the new values.
+    pub is_confirmed: bool,
 }
 
 /// An unclean stop of a member, such as a crash, after which its replicas may be missing acknowledged rows.

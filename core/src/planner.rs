@@ -92,6 +92,7 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
             draft.findings.merge(restarts::refuse_other_changes(input, &draft));
             draft.findings.merge(replication::check(input, &draft));
             draft.findings.merge(restarts::note_pending(input, &draft));
+            draft.findings.merge(rules::databases::setting_changes::report(input, &draft));
             draft.findings.merge(memory::warn(input, &draft));
             draft.findings.merge(capacity::warn(input));
             draft.findings.merge(forgotten_inputs::warn(input, &draft.changes));

@@ -18,6 +18,7 @@ mod registry;
 mod journeys;
 mod admission;
 mod kills;
+mod online_settings;
 mod kubernetes;
 #[path = "../large/stacks.rs"]
 mod large;

@@ -43,6 +43,7 @@ mod modules;
 mod moved;
 mod concurrent_changes;
 mod network;
+mod online_settings;
 mod ownership;
 mod pages;
 mod pod_options;

@@ -138,6 +138,9 @@ async fn observe_inventory(
         let reset = StepName::ResetMigration(name).into();
         cluster.is_migration_limited &= !outcome.done.contains(&reset);
         cluster.is_wal_size_lowered &= !outcome.done.contains(&StepName::ResetWal(name).into());
+        for (pod, sent) in &mut cluster.online_settings {
+            sent.is_confirmed |= outcome.done.contains(&StepName::SetOnline(name, pod).into());
+        }
         if outcome.done.contains(&StepName::Repaired(name).into()) {
             cluster.unclean_stops.values_mut().for_each(|stop| stop.is_repaired = true);
         }

@@ -4,11 +4,14 @@
 //! template is updated and the pods keep running. An annotation lists the controller revisions of those pods. The next
 //! template change that comes from the stack drops the annotation and restarts every member.
 
+pub mod online;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::drivers::driver;
 use serde_json::{Value, json};
 
+use self::online::OnlineChanges;
 use super::Desired;
 use crate::k8s::fields;
 use crate::k8s::object::{
@@ -43,8 +46,10 @@ pub(super) fn annotate(
     cluster: &Cluster,
     set: &ObjectKey,
 ) {
+    let online = OnlineChanges::find(manifest, observed, cluster, set);
+    online.annotate(manifest, observed, set);
     let pending: BTreeSet<&str> = match observed.objects.get(set) {
-        Some(live) => pending_revisions(manifest, cluster, live),
+        Some(live) => pending_revisions(manifest, cluster, live, &online),
         None => {
             let pods = observed.pods_of(set).map(|(_, pod)| pod);
             let outdated = pods.filter(|pod| is_outdated_orphan(manifest, cluster, pod));
@@ -62,6 +67,7 @@ fn pending_revisions<'a>(
     manifest: &Value,
     cluster: &Cluster,
     live: &'a LiveObject,
+    online: &OnlineChanges,
 ) -> BTreeSet<&'a str> {
     let mut pending: BTreeSet<&str> = revisions(&live.value).collect();
     let is_current = live.annotation(ANNOTATION_TEMPLATE_REVISION) == Some(REVISION);
@@ -69,8 +75,11 @@ fn pending_revisions<'a>(
         return pending;
     }
     let changed_fields = fields::changed_fields(manifest, &live.value, &live.own_fields(manifest));
-    let changed: Vec<&str> =
-        changed_fields.iter().filter_map(|it| it.strip_prefix(".spec.template")).collect();
+    let changed: Vec<&str> = changed_fields
+        .iter()
+        .filter_map(|it| it.strip_prefix(".spec.template"))
+        .filter(|it| !online.covers(it))
+        .collect();
     if changed.is_empty() {
         return pending;
     }
@@ -78,7 +87,7 @@ fn pending_revisions<'a>(
     if is_current || !changed.iter().all(|path| is_revised(cluster, templates, path)) {
         return BTreeSet::new();
     }
-    pending.extend(live.as_set().update_revision());
+    pending.extend(online::revisions(&live.value).chain(live.as_set().update_revision()));
     pending
 }
 
@@ -132,7 +141,11 @@ fn revisions(set: &Value) -> impl Iterator<Item = &str> {
 impl Desired {
     fn is_pending(&self, set: &ObjectKey, revision: Option<&str>) -> bool {
         let wanted = self.objects.get(set);
-        wanted.is_some_and(|it| revisions(&it.manifest).any(|pending| Some(pending) == revision))
+        wanted.is_some_and(|it| {
+            revisions(&it.manifest)
+                .chain(online::revisions(&it.manifest))
+                .any(|pending| Some(pending) == revision)
+        })
     }
 
     /// Returns whether the update of a live StatefulSet's template leaves its pods running.
@@ -140,8 +153,8 @@ impl Desired {
         self.is_pending(set, live.as_set().update_revision())
     }
 
-    /// True if a pod matches the stack, and only lacks template changes from a tsinfra upgrade, which can wait for its next
-    /// restart. False if the pod's image cannot be pulled: that pod has never run, so its restart is not deferred.
+    /// True if a pod matches the stack, and only lacks online settings or template changes from a tsinfra upgrade, which need no
+    /// restart now. False if the pod's image cannot be pulled: that pod has never run, so its restart is not deferred.
     pub fn is_pending_restart(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
         let mut reasons = pod.as_pod().all_statuses().filter_map(|it| it.waiting_reason());
         self.is_pending(set, pod.label(CONTROLLER_REVISION))
@@ -151,7 +164,9 @@ impl Desired {
 
     /// Returns the names of a StatefulSet's pods that get template changes from a tsinfra upgrade at their next restart.
     pub fn pending_restarts<'a>(&self, observed: &'a Observed, set: &'a ObjectKey) -> Vec<&'a str> {
-        let pods = observed.pods_of(set).filter(|(_, pod)| self.is_pending_restart(set, pod));
+        let pods = observed.pods_of(set).filter(|(_, pod)| {
+            self.is_pending_restart(set, pod) && !self.differs_only_online(set, pod)
+        });
         pods.map(|(key, _)| key.name.as_str()).collect()
     }
 }

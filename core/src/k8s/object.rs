@@ -53,6 +53,8 @@ pub const ANNOTATION_TEMPLATE_REVISION: &str = "tsinfra.dev/template-revision";
 /// Annotation of a StatefulSet: the comma-separated controller revisions whose pods keep running with an outdated template,
 /// because only a tsinfra upgrade changed the template.
 pub const ANNOTATION_PENDING_RESTART: &str = "tsinfra.dev/pending-restart";
+/// On a StatefulSet: the controller revisions that differ from the pod template only in settings that change without a restart.
+pub const ANNOTATION_ONLINE_REVISIONS: &str = "tsinfra.dev/no-restart";
 
 /// Annotation of a pod: the value of its cluster's `spread` key.
 pub const ANNOTATION_SPREAD: &str = "tsinfra.dev/spread";

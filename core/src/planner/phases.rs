@@ -25,7 +25,7 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{replication, versions};
 use crate::planner::rules::membership::rollout;
 use crate::planner::steps::databases::change_database::{self, login_id, split_id};
-use crate::planner::steps::databases::{clear_stall, initial_password};
+use crate::planner::steps::databases::{clear_stall, initial_password, set_online};
 use crate::planner::steps::pool::{self, PoolOperation};
 use crate::planner::steps::provision::{admit_members, bootstrap_cluster, join};
 use crate::planner::steps::rebalance::redistribute::{self, EvacuationForecast};
@@ -161,6 +161,16 @@ fn change_cluster(
     // Clients must not reach a database that still accepts the default password.
     let (opening, secured) = initial_password::before_clients(input, plan, (name, cluster));
     plan.steps.order_after(opening, secured);
+    // A value that a member rejects must not reach a pod template, where it would keep new pods from starting.
+    let sent = cluster
+        .pools
+        .iter()
+        .filter_map(|pool| set_online::steps(input, plan, (name, cluster), pool));
+    let sent: Vec<StepId> = sent.collect();
+    plan.steps.order_after(
+        cluster.pools.iter().map(|pool| StepName::Update(&pool.stateful_set).into()),
+        sent,
+    );
     for pool in &cluster.pools {
         // The re-creation of a StatefulSet includes its expansions.
         if !has_operation(plan, pool, ChangeOperation::Replace) {

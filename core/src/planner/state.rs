@@ -13,6 +13,7 @@ use crate::plan::{Plan, PlanPurpose};
 use crate::planner::facts::databases::{database, replication};
 use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::deleted_members;
+use crate::planner::facts::membership::members::online_settings;
 use crate::planner::facts::objects::ownership::{self, is_managed_or_labeled};
 use crate::planner::facts::storage::{retained_data, stranded};
 use crate::planner::input::PlanInput;
@@ -84,9 +85,25 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
         }
     }
     note_temporary_settings(&plan.steps, &mut inventory);
+    note_online_settings(input, plan, &mut inventory);
     store_database_ids(input, &mut inventory);
     note_unclean_stops(input, &mut inventory);
     inventory
+}
+
+/// Records the settings that the plan sends to running members, as unconfirmed.
+fn note_online_settings(input: &PlanInput<'_>, plan: &Plan, inventory: &mut Inventory) {
+    for (name, cluster) in &input.desired.clusters {
+        let Some(entry) = inventory.clusters.get_mut(name) else { continue };
+        for pool in &cluster.pools {
+            for (key, pod) in input.observed.pods_of(&pool.stateful_set) {
+                if plan.steps.contains_key(&StepName::SetOnline(name, &key.name).into()) {
+                    let sent = online_settings::pending(input, pool, pod);
+                    entry.online_settings.extend(sent.map(|it| (key.name.clone(), it)));
+                }
+            }
+        }
+    }
 }
 
 /// Records in the state which database settings `steps` change temporarily, so that a later plan can restore them.

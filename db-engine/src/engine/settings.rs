@@ -1,5 +1,9 @@
 //! An engine's settings, in its own names and units.
 
+use std::collections::BTreeMap;
+
+use crate::statement::Statement;
+
 /// Validates the database settings in a stack, and defines how they are applied to members.
 pub trait EngineSettings {
     /// Checks that a setting with this name would reach the engine's configuration.
@@ -45,6 +49,25 @@ pub trait EngineSettings {
 
     /// The start of the statement that changes this setting; the caller appends the value. `None` if set by environment variable.
     fn setting_statement(&self, _version: &str, _setting: &str) -> Option<String> {
+        None
+    }
+
+    /// True if a statement stores this setting, but members read it only when they start.
+    fn is_read_at_startup(&self, _setting: &str) -> bool {
+        false
+    }
+
+    /// True if a running member can take this value of an environment variable from [`Self::online_statement`].
+    fn is_online_setting(&self, _version: &str, _variable: &str, _value: &str) -> bool {
+        false
+    }
+
+    /// The statement that gives one running member these values, each of which passed [`Self::is_online_setting`].
+    fn online_statement(
+        &self,
+        _values: &BTreeMap<String, String>,
+        _member_id: i64,
+    ) -> Option<Statement> {
         None
     }
 

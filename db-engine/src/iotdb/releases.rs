@@ -21,6 +21,8 @@ pub struct IotdbRelease {
     /// Whether a TTL is a rule for a path, which `SHOW ALL TTL` lists by device.
     pub has_ttl_rules: bool,
     pub has_tables: bool,
+    /// Whether the list of settings that `SET CONFIGURATION` changes online was checked for the release series.
+    pub reloads_settings: bool,
     /// Whether table-model regions must be migrated in the table dialect.
     pub migrates_in_table_dialect: bool,
     /// Whether tsinfra can remove members with `REMOVE DATANODE` and `REMOVE CONFIGNODE`.
@@ -42,6 +44,7 @@ pub(super) const V1_3_0: IotdbRelease = IotdbRelease {
     migrates_regions: false,
     has_ttl_rules: false,
     has_tables: false,
+    reloads_settings: false,
     migrates_in_table_dialect: false,
     removes_members: false,
     binds_rpc_address: false,
@@ -70,7 +73,8 @@ const V1_3_8: IotdbRelease =
     IotdbRelease { since: "1.3.8", sets_group_count: false, caps_row_limit: true, ..V1_3_5 };
 
 /// IoTDB 2.0 adds tables. As recorded, 2.0.1-beta listens on all interfaces and migrates all regions in the tree dialect.
-const V2_0_0: IotdbRelease = IotdbRelease { since: "2.0", has_tables: true, ..V1_3_3 };
+const V2_0_0: IotdbRelease =
+    IotdbRelease { since: "2.0", has_tables: true, reloads_settings: true, ..V1_3_3 };
 
 /// IoTDB 2.0.2 removes members by SQL and migrates table regions in the table dialect (release notes; recorded with 2.0.7).
 const V2_0_2: IotdbRelease = IotdbRelease {

@@ -1,8 +1,13 @@
 //! Validation of IoTDB settings, including the immutable ones and those that tsinfra manages.
 
+mod online;
+
+use std::collections::BTreeMap;
+
 use crate::engine::{EngineSettings, Unsupported};
 use crate::iotdb::Iotdb;
 use crate::iotdb::workload::tls;
+use crate::statement::Statement;
 
 /// The names of the settings that 2.0.1-beta reads (`IoTDBDescriptor`, `ConfigNodeDescriptor`, `CommonDescriptor` and
 /// `TSFileDescriptor` in the jars on Maven Central).
@@ -11,6 +16,18 @@ pub const KNOWN: &str = include_str!("settings.txt");
 impl EngineSettings for Iotdb {
     fn check_setting_name(&self, setting: &str) -> Result<(), String> {
         check_setting_name(setting)
+    }
+
+    fn is_online_setting(&self, version: &str, variable: &str, value: &str) -> bool {
+        online::is_online(version, variable, value)
+    }
+
+    fn online_statement(
+        &self,
+        values: &BTreeMap<String, String>,
+        member_id: i64,
+    ) -> Option<Statement> {
+        Some(online::statement(values, member_id))
     }
 
     fn check_setting_value(&self, setting: &str, value: &str) -> Result<(), String> {

@@ -364,6 +364,9 @@ impl IotdbSim {
             self.roll_wal(target_id, now_ms);
         }
         self.configured.insert(name.to_owned(), value.to_owned());
+        while let (Some(name), Some(value)) = (quoted.next(), quoted.next()) {
+            self.configured.insert(name.to_owned(), value.to_owned());
+        }
         match self.nodes.iter().find(|(id, node)| !node.up && target_id.is_none_or(|it| it == **id))
         {
             None => Answer::Accepted,
@@ -404,6 +407,6 @@ fn is_change(upper: &str) -> bool {
             | [Some("MIGRATE"), Some("REGION"), ..]
             | [Some("ALTER"), Some("DATABASE"), Some(_), Some("WITH")]
             | [Some("SET"), Some("SYSTEM"), Some("TO"), Some("READONLY" | "RUNNING")]
-            | [Some("SET"), Some("CONFIGURATION"), Some(_), None | Some("ON")]
+            | [Some("SET"), Some("CONFIGURATION"), Some(_), _]
     )
 }

@@ -53,6 +53,10 @@ impl EngineSettings for Tdengine {
         globals::is_set_by_statement(version, setting).then(|| globals::statement_prefix(setting))
     }
 
+    fn is_read_at_startup(&self, setting: &str) -> bool {
+        globals::effect(setting) == Some(globals::AlterEffect::Restart)
+    }
+
     fn setting_literal(&self, value: &str) -> Option<String> {
         globals::literal(globals::normalize(value))
     }

@@ -1,4 +1,4 @@
-//! Declared IoTDB databases, compared with the statements and responses that a real cluster recorded.
+//! Declared IoTDB databases and online settings, compared with the statements and responses that a real cluster recorded.
 
 use db_engine::cluster::{ClusterSpec, DatabaseSpec, EngineKind};
 use db_engine::database_change::DatabaseChange;
@@ -112,4 +112,25 @@ fn impossible_databases_are_refused() {
         assert!(refused.len() == 1 && refused[0].reason.contains(reason), "{refused:?}");
     }
     assert_eq!(plan(&declaring("1.3.2", &[("root.plant2", "")]), &seen).unwrap().len(), 1);
+}
+
+#[test]
+fn the_statement_for_online_settings_is_the_recorded_one() {
+    let engine = driver(EngineKind::Iotdb);
+    let values = [("enable_auto_create_schema", "false"), ("slow_query_threshold", "5000")];
+    assert!(values.iter().all(|(name, value)| engine.is_online_setting("2.0.5", name, value)));
+    let values = values.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let statement = engine.online_statement(&values.into(), 1).unwrap();
+    let lines = recorded::side_effects();
+    let at = lines.iter().position(|it| it.text("sql") == statement.text).unwrap();
+    assert_eq!(lines[at].answer(), Answer::Accepted);
+    assert!(
+        matches!(lines[at + 1].answer(), Answer::Refused { code: 507, .. }),
+        "no series is created"
+    );
+    for (name, value) in
+        [("wal_mode", "SYNC"), ("slow_query", "1"), ("slow_query_threshold", "abc")]
+    {
+        assert!(!engine.is_online_setting("2.0.5", name, value), "{name}");
+    }
 }

@@ -80,6 +80,11 @@ pub(crate) fn databases() -> Vec<RecordedLine> {
     lines(include_str!("recorded/databases.jsonl"))
 }
 
+/// Statements with effects that only a later statement shows, such as `SET CONFIGURATION`.
+pub(crate) fn side_effects() -> Vec<RecordedLine> {
+    lines(include_str!("recorded/side-effects.jsonl"))
+}
+
 fn lines(file: &str) -> Vec<RecordedLine> {
     file.lines().map(|line| RecordedLine { fields: serde_json::from_str(line).unwrap() }).collect()
 }

@@ -45,6 +45,8 @@ pub enum StepName<'a> {
     RollWalOn(&'a str, &'a str),
     /// Restores the WAL file size of one pod, before the cluster-wide [`Self::ResetWal`] step.
     ResetWalOn(&'a str, &'a str),
+    /// Changes the settings of a running member. The fields are the cluster and the pod.
+    SetOnline(&'a str, &'a str),
     /// Ends the repair of a cluster's replicas.
     Repaired(&'a str),
     /// Waits until a cluster's database is idle. The second field names the operation that follows.
@@ -126,6 +128,7 @@ impl From<StepName<'_>> for StepId {
             StepName::ResetWal(cluster) => format!("tell/{cluster}/wal/reset"),
             StepName::RollWalOn(cluster, pod) => format!("tell/{cluster}/wal/roll/{pod}"),
             StepName::ResetWalOn(cluster, pod) => format!("tell/{cluster}/wal/reset/{pod}"),
+            StepName::SetOnline(cluster, pod) => format!("tell/{cluster}/settings/{pod}"),
             StepName::Repaired(cluster) => format!("repaired/{cluster}"),
             StepName::Idle(cluster, before) => format!("quiet/{cluster}/{before}"),
             StepName::AddMember(pod) => object_id("admit", pod),

@@ -1,6 +1,7 @@
 //! Rules for the databases: identity, credentials, versions, settings and replicas.
 
 pub mod secret_settings;
+pub mod setting_changes;
 pub mod login;
 pub mod clients;
 pub mod certificates;

@@ -4,4 +4,5 @@ pub mod unblock_database;
 pub mod change_database;
 pub mod initial_password;
 pub mod clear_stall;
+pub mod set_online;
 pub mod repair_replicas;

@@ -22,8 +22,8 @@ use crate::rehearsal::monitors::queries::{
 use crate::sandbox::SimCluster;
 use tsinfra_core::inventory::Inventory;
 use tsinfra_core::k8s::object::{
-    ANNOTATION_PENDING_RESTART, Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_STACK, LABEL_TIER,
-    ObjectKey, annotation, at,
+    ANNOTATION_ONLINE_REVISIONS, ANNOTATION_PENDING_RESTART, Kind, LABEL_CLUSTER, LABEL_DOMAIN,
+    LABEL_STACK, LABEL_TIER, ObjectKey, annotation, at,
 };
 use tsinfra_core::lock::StackLock;
 
@@ -243,6 +243,7 @@ impl SafetyMonitor {
         let image = |value: &Value| restart_fields(value);
         if image(manifest) != image(live)
             && annotation(manifest, ANNOTATION_PENDING_RESTART).is_none()
+            && annotation(manifest, ANNOTATION_ONLINE_REVISIONS).is_none()
         {
             self.check_restart(actor.last_observed.unwrap_or(cluster), object);
         }

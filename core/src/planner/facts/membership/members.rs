@@ -1,5 +1,7 @@
 //! The current and future members of pools, and their status.
 
+pub mod online_settings;
+
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -81,7 +83,9 @@ pub fn is_ready(input: &PlanInput<'_>, pod: &ObjectKey) -> bool {
 pub fn is_rolled_out(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
     let (live, replicas) =
         (input.observed.objects.get(&pool.stateful_set), i64::from(pool.replicas()));
+    let mut pods = input.observed.pods_of(&pool.stateful_set);
     !is_restart_requested(input, pool)
+        && !pods.any(|(_, pod)| online_settings::has_removed(input, pool, pod))
         && live.is_some_and(|live| {
             live.is_rolled_out(replicas)
                 || live.is_fully_ready(replicas) && has_only_pending_restarts(input, pool)
@@ -191,6 +195,9 @@ pub fn has_old_template(
     changes: bool,
 ) -> bool {
     if input.stack.requested.restarts(pod.uid()) || must_move(input, pod) {
+        return true;
+    }
+    if online_settings::has_removed(input, pool, pod) {
         return true;
     }
     if input.desired.is_pending_restart(&pool.stateful_set, pod) {

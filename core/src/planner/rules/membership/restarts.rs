@@ -15,7 +15,10 @@ pub fn note_pending(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
     for cluster in input.desired.clusters.values() {
         let pods = cluster.pools.iter().flat_map(|pool| {
             let pods = input.observed.pods_of(&pool.stateful_set);
-            pods.filter(|(_, pod)| input.desired.is_pending_restart(&pool.stateful_set, pod))
+            pods.filter(|(_, pod)| {
+                input.desired.is_pending_restart(&pool.stateful_set, pod)
+                    && !input.desired.differs_only_online(&pool.stateful_set, pod)
+            })
         });
         let pods = pods.filter(|(key, _)| !draft.steps.contains(&delete_id(key)));
         let names: Vec<&str> = pods.map(|(key, _)| key.name.as_str()).collect();

@@ -6,6 +6,7 @@ use crate::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use crate::observed::LiveObject;
 use crate::plan::rule::Rule;
 use crate::plan::{Change, ChangeOperation, DEFAULT_CREATE_REASON, FieldChange, FieldConflict};
+use crate::planner::facts::membership::members::online_settings;
 use crate::planner::facts::membership::{dead_member, orphans};
 use crate::planner::facts::objects::differences::{self, is_in_template, restarts_members};
 use crate::planner::facts::objects::{field_managers, ownership, recreation};
@@ -150,8 +151,11 @@ fn update(
     }
     check_conflicts(input, found, key, conflicts);
     // The stack is not the cause of a template change that restarts nothing.
-    let is_revision =
-        |field: &&FieldChange| is_in_template(key, field) && !restarts_members(input, key, field);
+    let is_revision = |field: &&FieldChange| {
+        is_in_template(key, field)
+            && !restarts_members(input, key, field)
+            && !online_settings::is_field(input, key, field)
+    };
     let requested: Vec<FieldChange> =
         fields.iter().filter(|field| !is_revision(field)).cloned().collect();
     Some(Change {
