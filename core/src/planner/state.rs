@@ -134,8 +134,8 @@ pub fn current(input: &PlanInput<'_>) -> Inventory {
     let found = input.observed.inventory.clone();
     let mut inventory = found.unwrap_or_else(|| Inventory::new(&stack.name, &stack.namespace));
     inventory.names = input.naming.previous.clone();
-    inventory.stranded_volumes =
-        stranded::volumes(input).iter().map(|it| it.key.name.clone()).collect();
+    let stranded = stranded::volumes(input).into_iter().filter(|it| it.has_data(input));
+    inventory.stranded_volumes = stranded.map(|it| it.key.name.clone()).collect();
     inventory
 }
 

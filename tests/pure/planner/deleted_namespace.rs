@@ -235,3 +235,24 @@ fn lost_secrets_and_names_are_reported() {
     let notes = with(&world, &stack, &[REBIND]).notes;
     assert!(notes.iter().any(|it| it.contains("keeps its old password")), "{notes:?}");
 }
+
+/// An administrator can reserve new volumes for the PVCs of a cluster that does not exist yet.
+#[test]
+fn reserved_volumes_are_not_stranded() {
+    let world = running(&csi(3));
+    delete_namespace(&world);
+    world.modify_cluster(|cluster| {
+        let patch = serde_json::json!({ "spec": { "claimRef": { "uid": null } } });
+        for key in cluster.keys_of(Kind::PersistentVolume) {
+            cluster.edit_as("kubectl", &key, &patch).unwrap();
+        }
+    });
+    assert_eq!(plan(&world, &csi(3)).refusals, []);
+    apply_all(
+        &world,
+        &stack(
+            &CSI.replace("cluster.history", "cluster.other").replace("\"delete\"", "\"retain\""),
+        ),
+    );
+    assert!(plan(&world, &csi(3)).refusals.iter().all(|it| it.address != "cluster.history"));
+}

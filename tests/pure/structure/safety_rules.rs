@@ -112,6 +112,7 @@ const RULES: &[Rule] = &[
         ("a volume set to `Retain`", &["cases/destroy-of-a-volume-set-to-retain"]),
         ("a volume of a different PVC", &["isolated::data::volume_of_other_claim_is_untouched"]),
         ("a marked volume that was rebound", &["isolated::data::rebound_volume_is_not_purged"]),
+        ("the volumes of a deleted namespace", &["deleted_namespace::rebound_cluster_has_its_identity"]),
         ("a failed volume", &["isolated::data::failed_volume_is_kept"]),
         ("a bound volume", &["destroy_and_restore::destroy_keeps_retained_data_for_next_apply"]),
         ("wiping requires consent", &["isolated::recycled::only_consented_volumes_are_recycled"]),

@@ -130,7 +130,7 @@ pub static TOPICS: [Topic; 24] = [
     Topic {
         title: "rename",
         terms: &[],
-        description: "To rename a cluster, pool or tier, change its name in the stack and add a `[[moved]]` table with `from` and \
+        description: "To rename a cluster, pool, tier or module, change its name in the stack and add a `[[moved]]` table with `from` and \
                 `to`. The Kubernetes objects keep their names, and no pod restarts.",
         page: "rename.md",
     },

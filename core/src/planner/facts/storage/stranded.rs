@@ -34,6 +34,12 @@ impl StrandedVolume<'_> {
         self.live.as_volume().claim_uid().is_none()
     }
 
+    /// True if the volume is known to have been used. An administrator can also reserve a new volume for a new cluster.
+    pub fn has_data(&self, input: &PlanInput<'_>) -> bool {
+        let state = input.observed.inventory.as_ref();
+        !self.is_reserved() || state.is_some_and(|it| it.stranded_volumes.contains(&self.key.name))
+    }
+
     /// `None` if the volume is not `Released`, or if Kubernetes is older than 1.29.
     pub fn released_at(&self) -> Option<Timestamp> {
         let volume = self.live.as_volume();
@@ -56,7 +62,7 @@ pub fn volumes<'a>(input: &PlanInput<'a>) -> Vec<StrandedVolume<'a>> {
             || held_claim_uid(&live.value).is_some()
             || live.as_volume().reclaim_policy() == Some("Delete");
         let is_stranded = set.namespace.as_ref() == Some(&input.stack.namespace)
-            && listed.is_none_or(|listed| listed.contains(&key.name))
+            && (volume.is_reserved() || listed.is_none_or(|listed| listed.contains(&key.name)))
             && !observed.objects.contains_key(&volume.claim)
             && !observed.objects.contains_key(&set);
         (is_stranded && !is_deleted).then_some(volume)
@@ -136,8 +142,7 @@ impl<'a> StrandedCluster<'a> {
         if has_set || are_rebound.contains(&false) {
             return None;
         }
-        // An administrator can also reserve new volumes for a new cluster.
-        if input.observed.inventory.is_none() && all.iter().all(StrandedVolume::is_reserved) {
+        if !all.iter().any(|it| it.has_data(input)) {
             return None;
         }
         let mut by_claim = BTreeMap::<ObjectKey, Vec<_>>::new();

@@ -52,6 +52,7 @@ pub fn steps(
         for volume in &cluster.current {
             rebind(input, plan, volume);
             inventory.items.entry(volume.claim.clone()).or_default();
+            inventory.stranded_volumes.insert(volume.key.name.clone());
         }
         // If this apply is interrupted, the next plan must choose the same volumes.
         for volume in &cluster.others {
