@@ -26,6 +26,8 @@ Confirm a change that is otherwise refused. Can be repeated.
 - storage.TIER: change `reclaim` from retain to delete
 - an object address: overwrite another manager's fields
 - PersistentVolume/NAME: wipe a released volume
+- cluster.NAME.rebind: reuse the volumes of a deleted namespace
+- cluster.NAME.start-empty: ignore those volumes
 - Pod/NAMESPACE/NAME: replace a failed member
 - cluster.NAME.database.NAME: accept the loss of data that
   only the failed member had
