@@ -4,10 +4,12 @@ mod certificates;
 mod problems;
 mod health;
 pub mod replication;
+pub mod tolerance;
 
 use crate::apply::pods;
-use crate::k8s::object::Kind;
+use crate::k8s::object::{Kind, ObjectKey};
 use crate::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
+use crate::observed::Observed;
 use crate::plan::drift::DriftKind;
 use crate::plan::invocation::{Invocation, kubectl};
 use crate::plan::remedy::MemberFix;
@@ -74,6 +76,17 @@ pub fn next(
             false => Some(after_dead_holder(&lock, invocation)),
         };
     }
+    let for_problem = next_for_problem(survey, plan, invocation, now);
+    for_problem.or_else(|| tolerance::promise::next(survey, plan, invocation))
+}
+
+/// Returns the next command for the most serious problem with a member or a database, while no command holds the lock.
+fn next_for_problem(
+    survey: &StackSurvey,
+    plan: Option<&Plan>,
+    invocation: &Invocation,
+    now: &str,
+) -> Option<Advice> {
     let advice =
         |why: String, template: &str| Some(Advice { why, command: invocation.command(template) });
     if let Some(address) = health::partly_stopped(survey) {
@@ -209,12 +222,19 @@ fn diagnostic_command(
             };
             kubectl(&target, &survey.stack.namespace, &what)
         }
+        // An apply would only time out. The sandbox has no logs, and its members crash because of injected failures.
+        Some(pod) if survey.observed.objects.get(pod).is_some_and(pods::is_crashing) => {
+            format!("tsinfra sandbox recover {}", pod.name)
+        }
         // An apply waits for the missing member and reports the cause.
         _ => invocation.command("apply STACK"),
     }
 }
 
 /// Returns the risks that `status` reports although no command fixes them.
-pub fn warnings(stack: &Stack) -> Vec<String> {
-    login::exposed_default_passwords(stack).collect()
+pub fn warnings(stack: &Stack, observed: &Observed) -> Vec<String> {
+    let service = |name: &String| ObjectKey::namespaced(Kind::Service, &stack.namespace, name);
+    let mut exposed = stack.clone();
+    exposed.clusters.retain(|name, _| observed.objects.contains_key(&service(name)));
+    login::exposed_default_passwords(&exposed).collect()
 }

@@ -62,6 +62,9 @@ pub struct Observed {
     /// The replication gauges of each pod whose metrics were requested, or the reason why they could not be read.
     #[serde(skip)]
     pub metrics: BTreeMap<ObjectKey, Result<Streams, String>>,
+    /// The replication streams whose peer did not confirm its backlog within a few seconds. Read only by `status`.
+    #[serde(skip)]
+    pub overdue: BTreeSet<replication::Stream>,
     /// The clusters whose credentials Secret is certain to be invalid, with the reason. Checked only for planning.
     #[serde(skip)]
     pub invalid_credentials: BTreeMap<String, Unsupported>,

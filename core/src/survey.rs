@@ -6,6 +6,7 @@ pub mod maintenance;
 pub mod member_name;
 pub mod metrics;
 pub mod names;
+pub mod placement;
 pub mod requested;
 
 use crate::planner::facts::databases::regions;
@@ -13,6 +14,7 @@ use crate::planner::facts::objects::{field_managers, parts};
 use crate::planner::model::Model;
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::drivers::driver;
 use db_engine::engine::{Login, Topology};
 use futures_util::{StreamExt, stream};
 
@@ -166,6 +168,8 @@ pub fn replica_map_queries(survey: &StackSurvey) -> Vec<(DatabaseScope, Topology
     let StackSurvey { stack, desired, observed, .. } = survey;
     let needed = regions::clusters_needing_replica_map(stack, desired, observed);
     let databases = members::databases(stack).into_iter().filter(|it| needed.contains(&it.cluster));
+    // A plan has no use for the locations of replicas that only the database can move.
+    let databases = databases.filter(|it| driver(it.engine).info().can_move_groups);
     let reachable = databases.filter_map(|scope| match observed.databases.get(&scope.cluster) {
         Some(DatabaseView::Available(topology)) => Some((scope, topology.clone())),
         _ => None,

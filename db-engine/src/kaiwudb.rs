@@ -11,6 +11,7 @@ pub mod dialect;
 pub mod decommission;
 mod info;
 mod nodes;
+mod ranges;
 pub mod releases;
 pub mod replicas;
 pub mod rpc;
@@ -161,12 +162,20 @@ impl TopologyQueries for Kaiwudb {
         }
     }
 
-    /// KaiwuDB places ranges itself, so tsinfra needs no replica map.
+    /// A dialect without direct SQL access has no such queries, and its map is empty.
     fn replica_map_statements(&self, _: &Topology) -> Vec<Statement> {
-        Vec::new()
+        let queries = self.dialect.direct.iter().flat_map(|direct| direct.tables.placement);
+        queries.map(|query| Statement::read(query.text)).collect()
     }
 
-    fn read_replica_map(&self, _: &[Answer], _: &Topology) -> Result<ReplicaMap, ResponseError> {
+    fn read_replica_map(
+        &self,
+        responses: &[Answer],
+        topology: &Topology,
+    ) -> Result<ReplicaMap, ResponseError> {
+        if let Some(direct) = &self.dialect.direct {
+            return ranges::read(&direct.tables, responses, topology);
+        }
         let empty = ReplicaMap::new(Vec::new(), Vec::new());
         empty.map_err(|_: InvalidGroup| ResponseError::Empty {
             statement: queries::STATUS.text.to_owned(),

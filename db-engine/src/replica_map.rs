@@ -109,9 +109,9 @@ impl ReplicaMap {
         Ok(Self { members: names, groups, databases, has_sizes, partitions: None, layout })
     }
 
-    /// Returns the members and their replicas as placement input, or `None` if there are no region groups.
-    pub(crate) fn into_layout(self) -> Option<Arc<Layout>> {
-        (self.layout.group_count() > 0).then(|| Arc::new(self.layout))
+    /// Returns the map for a topology, or `None` if there are no region groups.
+    pub(crate) fn into_shared(self) -> Option<Arc<Self>> {
+        (self.layout.group_count() > 0).then(|| Arc::new(self))
     }
 
     /// A copy without the replicas at these layout indexes. Groups with no remaining replica are dropped.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Durability;
-use crate::placement::layout::Layout;
+use crate::replica_map::ReplicaMap;
 use crate::statement::{Parameter, Statement};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,7 +98,7 @@ pub struct Topology {
     /// The members that hold and lead each region group, or `None` if the list is unreadable or empty. The list is too large to
     /// save, so saved files have only the region counts in `members`.
     #[serde(skip)]
-    pub layout: Option<Arc<Layout>>,
+    pub replicas: Option<Arc<ReplicaMap>>,
     /// The password that the database accepted.
     #[serde(default, skip_serializing_if = "Login::is_declared")]
     pub login: Login,

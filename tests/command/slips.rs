@@ -7,6 +7,7 @@ mod limits;
 mod practice;
 mod reports;
 mod text;
+mod tolerance;
 
 use std::fs;
 

@@ -67,6 +67,7 @@ mod sketch;
 mod spread;
 mod stale;
 mod waits;
+mod tolerance;
 mod monitored;
 mod without_voters;
 

@@ -66,6 +66,13 @@ fn cluster_problems(
     let pod_problems =
         cluster.pools.iter().flat_map(|pool| pool_problems(pool, observed, listed.as_ref(), now));
     let mut found: Vec<HealthProblem> = pod_problems.collect();
+    let exists = |pool: &DesiredPool| {
+        observed.objects.contains_key(&pool.stateful_set)
+            || observed.pods_of(&pool.stateful_set).next().is_some()
+    };
+    if let Some(first) = found.first_mut().filter(|_| !cluster.pools.iter().any(exists)) {
+        first.why = format!("{cluster_address} is not deployed: it was destroyed, or has not been applied yet");
+    }
     let is_unreachable =
         matches!(observed.databases.get(name), Some(DatabaseView::Unreachable { .. }));
     let outage = health::outage(survey, name, cluster);

@@ -13,6 +13,9 @@ use crate::k8s::object::{Kind, ObjectKey};
 use crate::k8s::views::PodView;
 use crate::names;
 
+/// Identifies a replication stream: the sender's pod, the region group's ID and the peer's address.
+pub type Stream = (ObjectKey, (i64, String));
+
 /// Returns the literal value of an environment variable in the database container of a pod or a pod template.
 pub fn variable<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
     PodView(pod).main_container()?.variable(name)?.value()

@@ -19,7 +19,7 @@ pub struct LeaderCounts {
 impl LeaderCounts {
     /// Counts leaders. `None` if the database is busy, a member is down, a group is leaderless, or at most one member has data.
     pub fn from_topology(topology: &Topology) -> Option<Self> {
-        let layout = topology.layout.as_deref()?;
+        let layout = &topology.replicas.as_deref()?.layout;
         // Leaders change during an operation, and a member that is down leads nothing.
         if topology.busy_reason().is_some() || !topology.all_running() {
             return None;

@@ -1,5 +1,7 @@
 //! Formats `status`: each member's state in Kubernetes and in the database, side by side.
 
+pub mod tolerance;
+
 use std::collections::BTreeSet;
 
 use comfy_table::{Table, presets};
@@ -13,6 +15,7 @@ use super::replication;
 use super::sections::leaders;
 use super::text::{MAX_DISPLAYED_CHARS, escape_untrusted, truncate, wrap};
 use crate::advice::replication::health;
+use crate::advice::tolerance::deployment::Deployment;
 use crate::advice::{self, Advice};
 use crate::apply::pods;
 use crate::desired::{Desired, DesiredCluster, DesiredPool, interference_warnings};
@@ -298,12 +301,15 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
             reasons.push_str(&colocated(counts, driver(engine).info().terms));
         }
         reasons.push_str(&replication::text(&health(desired, cluster, observed)));
+        let spread = stack.clusters.get(&cluster.database.cluster).and_then(|it| it.spread);
+        let deployment = Deployment::observe(observed, &cluster.database);
+        reasons.extend(deployment.map(|it| tolerance::text(&it, spread)));
         if !reasons.is_empty() {
             text.push('\n');
             text.push_str(&reasons);
         }
     }
-    for warning in advice::warnings(stack) {
+    for warning in advice::warnings(stack, observed) {
         text.push_str(&format!("\n{}\n", wrap(&warning, "Warning: ", "      ")));
     }
     text + &notes(&interference_warnings(stack, desired, observed))
@@ -330,6 +336,8 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
             })
             .collect();
         let (view, health) = (observed.databases.get(name), health(desired, cluster, observed));
+        let spread = stack.clusters.get(name).and_then(|it| it.spread);
+        let deployment = Deployment::observe(observed, &cluster.database);
         (
             stack.cluster_address(name).name().to_owned(),
             json!({
@@ -338,6 +346,7 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
                 "shutdown": shutdown(cluster, observed),
                 "unclean_stops": health.unclean_stops,
                 "pending_restart": health.pending_restart,
+                "failure_tolerance": deployment.map(|it| tolerance::json(&it, spread)),
             }),
         )
     });
@@ -348,6 +357,6 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
         "lock": lock(stack, observed).as_ref().map(super::json::lock),
         "clusters": clusters.collect::<serde_json::Map<String, Value>>(),
         "notes": interference_warnings(stack, desired, observed),
-        "warnings": advice::warnings(stack),
+        "warnings": advice::warnings(stack, observed),
     })
 }

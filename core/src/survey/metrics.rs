@@ -32,10 +32,7 @@ pub async fn read(
     let mut metrics = world.observe(&scope).await?.metrics;
     let streams = metrics.values().flatten().flat_map(Streams::values);
     if streams.into_iter().any(|stream| stream.is_idle_with_backlog()) {
-        let end = world.elapsed() + CONFIRMATION;
-        while world.elapsed() < end {
-            world.wait_for_change(&ReadScope::default(), end.saturating_sub(world.elapsed())).await;
-        }
+        pause(world, CONFIRMATION).await;
         let first = std::mem::replace(&mut metrics, world.observe(&scope).await?.metrics);
         let before = |pod: &ObjectKey, key| first.get(pod)?.as_ref().ok()?.get(key).copied();
         for (pod, streams) in &mut metrics {
@@ -48,4 +45,11 @@ pub async fn read(
     }
     observed.metrics = metrics;
     Ok(())
+}
+
+pub(super) async fn pause(world: &dyn World, duration: Duration) {
+    let end = world.elapsed() + duration;
+    while world.elapsed() < end {
+        world.wait_for_change(&ReadScope::default(), end.saturating_sub(world.elapsed())).await;
+    }
 }

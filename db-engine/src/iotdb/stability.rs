@@ -61,7 +61,7 @@ pub fn read(responses: &[Answer], topology: Topology) -> Result<Topology, Respon
     let region_responses = responses.get(1..end).filter(|_| !listed.is_empty());
     let replicas =
         region_responses.and_then(|responses| regions::parse_regions(responses, &topology).ok());
-    let layout = replicas.and_then(|(replicas, _)| replicas.into_layout());
+    let replicas = replicas.and_then(|(replicas, _)| replicas.into_shared());
     let databases = responses.get(end);
     // Only scale-out plans use the group counts, so missing counts are not an error.
     let group_counts = group_counts(databases).unwrap_or_default();
@@ -72,7 +72,7 @@ pub fn read(responses: &[Answer], topology: Topology) -> Result<Topology, Respon
         out_of_sync: unsettled,
         moving,
         leaderless: unled,
-        layout,
+        replicas,
         groups,
         ..topology
     })

@@ -69,6 +69,16 @@ macro_rules! tables {
                 ),
                 columns: &["replicas", "ranges"],
             },
+            placement: [
+                QuerySpec {
+                    text: about!($schema: "SELECT node_id, store_id FROM " ~ ".kv_store_status ORDER BY store_id"),
+                    columns: &["node_id", "store_id"],
+                },
+                QuerySpec {
+                    text: about!($schema: "SELECT range_id, replicas FROM " ~ ".ranges_no_leases ORDER BY range_id"),
+                    columns: &["range_id", "replicas"],
+                },
+            ],
             ranges_on_node: about!(
                 $schema: "SELECT range_id FROM " ~ ".ranges_no_leases WHERE array_position(replicas,"
             ),
@@ -156,6 +166,8 @@ pub struct StatusQueries {
     /// The query that counts ranges by their number of replicas, live or not. The `health` query is not enough: just after
     /// bootstrap it reports 0 under-replicated ranges, although some ranges have a single replica for a minute.
     pub replicas: QuerySpec,
+    /// The queries for the node of each store, and for the stores of each range. Only `status` sends them.
+    pub placement: [QuerySpec; 2],
     /// The start of a query for the ranges on a node. The caller appends the node ID.
     pub ranges_on_node: &'static str,
 }

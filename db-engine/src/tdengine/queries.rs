@@ -84,7 +84,7 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
         moving: Vec::new(),
         blocked_removals: offline_dropping,
         sole_replicas,
-        layout: replica_map.and_then(ReplicaMap::into_layout),
+        replicas: replica_map.and_then(ReplicaMap::into_shared),
         login: Login::default(),
         group_counts: BTreeMap::new(),
         ..Topology::default()

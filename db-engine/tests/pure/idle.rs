@@ -141,12 +141,12 @@ fn simulator_becomes_idle_after_restart() {
 #[test]
 fn topology_includes_region_layout() {
     let (mut sim, asked, now) = (running_sim(), "dn-0", 60_000);
-    assert_eq!(observe_details(&mut sim, asked, now).layout, None);
+    assert_eq!(observe_details(&mut sim, asked, now).replicas, None);
     assert!(sim.load(Load { databases: 2, groups: 20, bytes: 1 << 30, partitions: 4 }).is_ok());
     let observed = observe_details(&mut sim, asked, now);
     let engine = driver(EngineKind::Iotdb);
     let answers = engine.replica_map_statements(&observed);
     let answers = answers.iter().map(|it| sim.respond(asked, it, now).unwrap());
     let held = engine.read_replica_map(&answers.collect::<Vec<_>>(), &observed).unwrap();
-    assert_eq!(observed.layout.as_deref(), Some(&held.layout));
+    assert_eq!(observed.replicas.as_ref().map(|it| &it.layout), Some(&held.layout));
 }

@@ -1,6 +1,7 @@
 //! KaiwuDB: parsing of recorded responses, removal checks, and the simulator's agreement with observed behavior.
 
 mod bootstrap;
+mod placement;
 mod rpc;
 mod settings;
 mod csv;

@@ -105,6 +105,8 @@ impl DatabaseFault {
 pub enum FaultTarget {
     /// A Kubernetes node, with all of its pods.
     Node(String),
+    /// All nodes with this zone label.
+    Zone(String),
     /// A member, whose container crashes at every start.
     Member(ObjectKey),
     /// A database, `namespace/cluster`, that does not respond.

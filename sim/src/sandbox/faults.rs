@@ -1,6 +1,7 @@
 //! Fault injection: crash-looping pods, unreachable nodes, stalled storage and misbehaving databases. Each fault lasts
 //! for a span of virtual time.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::cluster::SimCluster;
@@ -8,7 +9,7 @@ use super::controllers::nodes;
 use super::databases;
 use super::fault_state::{DatabaseFault, FaultTarget, InjectedFaults};
 use super::values::text;
-use tsinfra_core::k8s::object::{Kind, ObjectKey};
+use tsinfra_core::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 
 impl SimCluster {
     fn end_time_ms(&self, duration: Duration) -> u64 {
@@ -31,6 +32,24 @@ impl SimCluster {
             if self.get(&pod).is_some_and(|pod| text(pod, "/spec/nodeName") == node) {
                 self.kill_pod(&pod);
             }
+        }
+    }
+
+    /// Returns the names of the nodes in each zone. Nodes without a zone label are left out.
+    pub fn zones(&self) -> BTreeMap<String, Vec<String>> {
+        let mut zones: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (key, node) in self.of_kind(Kind::Node) {
+            if let Some(zone) = node["metadata"]["labels"][LABEL_ZONE].as_str() {
+                zones.entry(zone.to_owned()).or_default().push(key.name.clone());
+            }
+        }
+        zones
+    }
+
+    /// Makes every node of a zone unreachable for `duration`.
+    pub fn fail_zone(&mut self, zone: &str, duration: Duration) {
+        for node in self.zones().remove(zone).unwrap_or_default() {
+            self.fail_node(&node, duration);
         }
     }
 
@@ -89,6 +108,11 @@ impl SimCluster {
             FaultTarget::Node(node) => {
                 self.faults.unreachable_nodes.entry(node.clone()).and_modify(|until| *until = 0);
                 nodes::recover_nodes(self, self.clock_ms);
+            }
+            FaultTarget::Zone(zone) => {
+                for node in self.zones().remove(zone).unwrap_or_default() {
+                    self.clear_fault(&FaultTarget::Node(node));
+                }
             }
             FaultTarget::Member(pod) => drop(self.faults.crashing.remove(pod)),
             FaultTarget::Database(database) => drop(self.faults.databases.remove(database)),

@@ -17,7 +17,7 @@ const INDEFINITELY: Duration = Duration::from_secs(3650 * 24 * 3600);
 const DETECTION_TIME: Duration = Duration::from_secs(600);
 
 impl SimCluster {
-    /// Finds the node, pod or database cluster (`cluster.NAME`) that `name` refers to.
+    /// Finds the node, zone, pod or database cluster (`cluster.NAME`) that `name` refers to.
     ///
     /// # Errors
     ///
@@ -26,13 +26,15 @@ impl SimCluster {
         let nodes = self.keys_of(Kind::Node).into_iter();
         let nodes =
             nodes.map(|key| ([key.name.clone(), key.to_string()], FaultTarget::Node(key.name)));
+        let zones = self.zones().into_keys();
+        let zones = zones.map(|it| ([it.clone(), format!("Zone/{it}")], FaultTarget::Zone(it)));
         let pods = self.keys_of(Kind::Pod).into_iter();
         let pods = pods.map(|key| ([key.name.clone(), key.to_string()], FaultTarget::Member(key)));
         let databases = self.databases.keys().map(|full| {
             let short = full.split_once('/').map_or("", |(_, cluster)| cluster);
             ([format!("cluster.{short}"), full.clone()], FaultTarget::Database(full.clone()))
         });
-        let all: Vec<([String; 2], FaultTarget)> = nodes.chain(pods).chain(databases).collect();
+        let all: Vec<([String; 2], FaultTarget)> = nodes.chain(zones).chain(pods).chain(databases).collect();
         let named: Vec<_> =
             all.iter().filter(|(names, _)| names.iter().any(|it| it == name)).collect();
         match named.as_slice() {
@@ -43,7 +45,7 @@ impl SimCluster {
                     Some(near) => format!("did you mean `{near}`?"),
                     None => format!("available: {}", summarize_names(&names)),
                 };
-                Err(format!("the sandbox has no node, pod or cluster `{name}`; {hint}"))
+                Err(format!("the sandbox has no node, zone, pod or cluster `{name}`; {hint}"))
             }
             several => {
                 let names: Vec<&str> = several.iter().map(|([_, full], _)| full.as_str()).collect();
@@ -59,6 +61,7 @@ impl SimCluster {
     pub fn fail(&mut self, target: &FaultTarget) {
         match target {
             FaultTarget::Node(node) => self.fail_node(node, INDEFINITELY),
+            FaultTarget::Zone(zone) => self.fail_zone(zone, INDEFINITELY),
             FaultTarget::Member(pod) => self.crash(pod, INDEFINITELY),
             FaultTarget::Database(database) => {
                 self.fail_database(database, DatabaseFault::Unresponsive, INDEFINITELY)

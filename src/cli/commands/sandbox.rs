@@ -21,6 +21,9 @@ Examples:
   # Make a node NotReady and stop its pods
   tsinfra sandbox fail worker-2
 
+  # Do the same to every node of a zone
+  tsinfra sandbox fail zone-a
+
   # Put a member into CrashLoopBackOff
   tsinfra sandbox fail db-data-1
 
@@ -49,14 +52,14 @@ pub(crate) struct SandboxOptions {
 /// The subcommands of `sandbox`.
 #[derive(Debug, Subcommand)]
 enum SandboxCommand {
-    /// Make a node, a member or a database fail until you run `recover`
+    /// Make a node, a zone, a member or a database fail until you run `recover`
     Fail {
-        /// Node name, pod name, or `cluster.NAME`
+        /// Node name, zone, pod name, or `cluster.NAME`
         name: String,
     },
     /// Clear a failure
     Recover {
-        /// Node name, pod name, or `cluster.NAME` [default: all failures]
+        /// Node name, zone, pod name, or `cluster.NAME` [default: all failures]
         name: Option<String>,
     },
     /// Delete a Kubernetes object
@@ -99,6 +102,7 @@ pub(crate) fn run(
             sandbox.modify_cluster(|cluster| cluster.fail(&victim));
             let effect = match victim {
                 FaultTarget::Node(_) => "is NotReady, and its pods have stopped",
+                FaultTarget::Zone(_) => "is down: its nodes are NotReady, and their pods have stopped",
                 FaultTarget::Member(_) => "now crashes on every start",
                 FaultTarget::Database(_) => "no longer responds",
             };

@@ -2,6 +2,8 @@
 
 use clap::Args;
 
+use crate::advice::tolerance::deployment::Deployment;
+use crate::advice::tolerance::outage::AssumedOutage;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source;
 use crate::cli::options::{StackArgument, TargetOptions};
@@ -14,6 +16,7 @@ use crate::lock::StackLock;
 use crate::observed::ReadScope;
 use crate::plan::PlanPurpose;
 use crate::plan::rule::Rule;
+use crate::render::status::tolerance;
 use crate::survey::{self, PlanRequest, StackSurvey};
 use crate::world::{ReadError, World as _};
 use crate::{advice, render};
@@ -29,6 +32,9 @@ Examples:
   # For monitoring: exit with code 2 if the stack needs attention
   tsinfra status stack.toml --detailed-exitcode
 
+  # Show what would stop, and what would be lost, if a zone or a node failed now
+  tsinfra status stack.toml --without zone-a
+
 The POD column shows `ready`, or the reason that the pod is not ready. The DATABASE column shows
 the member's ID and state as reported by the database. If the stack needs attention, the last line
 is the command to run next.";
@@ -41,6 +47,9 @@ pub(crate) struct StatusOptions {
     /// Exit with code 2 if the stack needs attention, or 0 if it does not
     #[arg(long)]
     pub(crate) detailed_exitcode: bool,
+    /// Show what would stop, and what would be lost, if this Kubernetes node or zone failed now (repeatable)
+    #[arg(long, value_name = "NODE|ZONE")]
+    pub(crate) without: Vec<String>,
     /// Print the status as JSON
     #[arg(long)]
     pub(crate) json: bool,
@@ -65,6 +74,7 @@ pub(crate) fn run(
     let observe = async {
         let mut survey = survey::observe(&world, stack, extend_scope).await?;
         survey::metrics::read(&world, &survey.desired, &mut survey.observed).await?;
+        survey::placement::read(&world, &survey.desired, &mut survey.observed).await?;
         // A status without advice is better than none.
         let plan = survey::plan(&world, &request).await.ok();
         Ok::<_, ReadError>((survey, plan))
@@ -85,17 +95,33 @@ pub(crate) fn run(
     let crowded = spread::report::warnings(stack, desired, observed).into_iter();
     let crowded: Vec<String> =
         crowded.map(|it| source.invocation.expand_commands(&it.text)).collect();
+    let outage = AssumedOutage::resolve(observed, &options.without)
+        .map_err(|unknown| CommandError::new(unknown.to_string(), unknown.help))?;
+    let clusters = desired.clusters.iter().filter(|_| !options.without.is_empty());
+    let deployments = clusters.filter_map(|(name, cluster)| {
+        let deployment = Deployment::observe(observed, &cluster.database)?;
+        Some((stack.cluster_address(name).name().to_owned(), deployment))
+    });
+    let deployments: Vec<(String, Deployment<'_>)> = deployments.collect();
     if options.json {
         let mut document = render::status::json(stack, desired, observed);
         if let Some(notes) = document["notes"].as_array_mut() {
             notes.extend(crowded.into_iter().map(Into::into));
         }
         document["next"] = render::status::next_json(next.as_ref());
+        for (name, deployment) in &deployments {
+            document["clusters"][name]["without"] = tolerance::outage_json(deployment, &outage);
+        }
         screen.json_pretty(&document);
     } else {
         screen.print(&render::status::text(stack, desired, observed));
         screen.print(&render::status::notes(&crowded));
+        for (name, deployment) in &deployments {
+            screen.print(&tolerance::outage_text(name, deployment, &outage));
+        }
         screen.print(&next.as_ref().map_or_else(String::new, render::status::next));
     }
-    Ok(if options.detailed_exitcode && next.is_some() { Exit::Changes } else { Exit::Success })
+    let needs_attention =
+        next.is_some() || deployments.iter().any(|(_, it)| !outage.impact(it).is_safe());
+    Ok(if options.detailed_exitcode && needs_attention { Exit::Changes } else { Exit::Success })
 }

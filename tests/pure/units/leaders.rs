@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use db_engine::engine::Topology;
 use db_engine::placement::layout::{Group, Layout, LayoutMember, RegionKind, Replica};
+use db_engine::replica_map::ReplicaMap;
 use tsinfra::plan::leaders::LeaderCounts;
 use tsinfra::render::sections::leaders;
 
@@ -21,7 +22,8 @@ fn topology_with_leaders(leaders: &[Option<u32>], members: u32) -> Topology {
         let group = Group { kind: RegionKind::Data, database: 0, load: 1, leader };
         layout.push(group, &replicas).expect("a group");
     }
-    Topology { layout: Some(Arc::new(layout)), ..Topology::default() }
+    let empty = ReplicaMap::new(Vec::new(), Vec::new()).expect("a map");
+    Topology { replicas: Some(Arc::new(ReplicaMap { layout, ..empty })), ..Topology::default() }
 }
 
 #[test]

@@ -1,9 +1,12 @@
 //! Simulated replica movement, one replica at a time: off decommissioning nodes and onto the emptiest nodes.
 
-use serde_json::json;
+use std::cmp::Reverse;
+
+use serde_json::{Value, json};
 
 use super::{KaiwudbSim, SimulatedNode};
 use crate::cluster::KaiwudbVariant;
+use crate::placement::random::SplitMix;
 use crate::statement::ResultTable;
 use crate::topology::GroupSizes;
 
@@ -139,6 +142,29 @@ impl KaiwudbSim {
             ),
         };
         ResultTable { columns: vec!["error".to_owned()], rows: vec![vec![json!(error)]] }
+    }
+
+    /// Rows of range IDs and store IDs that agree with the nodes' replica counts. Each range goes to the nodes with the most
+    /// replicas left to assign. Ties are broken at random, so that any two nodes share ranges, as [`Self::has_quorum`] assumes.
+    pub(super) fn range_holders(&self) -> Vec<Vec<Value>> {
+        let mut left: Vec<(i64, u64)> = self.nodes.iter().map(|(id, it)| (*id, it.replicas)).collect();
+        let (mut random, mut rows) = (SplitMix(0), Vec::new());
+        for range in 0..self.ranges {
+            left.retain(|(_, replicas)| *replicas > 0);
+            let size = left.iter().map(|(_, it)| it).sum::<u64>().div_ceil(self.ranges - range);
+            left = random.sample(&left, left.len());
+            left.sort_by_key(|(_, replicas)| Reverse(*replicas));
+            let mut stores = Vec::new();
+            for (id, replicas) in left.iter_mut().take(usize::try_from(size).unwrap_or(usize::MAX)) {
+                *replicas -= 1;
+                stores.push(id.to_string());
+            }
+            if !stores.is_empty() {
+                let stores = format!("{{{}}}", stores.join(","));
+                rows.push(vec![json!((range + 1).to_string()), json!(stores)]);
+            }
+        }
+        rows
     }
 
     /// Moves or creates one replica. Returns false if there was nothing to do.

@@ -16,7 +16,8 @@ use crate::statement::ResultTable;
 pub(super) fn table(sim: &KaiwudbSim, text: &str, now_ms: u64) -> Option<ResultTable> {
     let Some(direct) = &sim.dialect().direct else { return cli_output::table(sim, text, now_ms) };
     let tables = &direct.tables;
-    let show = iter::once(STATUS).chain(tables.all()).find(|show| show.text == text)?;
+    let mut queries = iter::once(STATUS).chain(tables.all()).chain(tables.placement);
+    let show = queries.find(|show| show.text == text)?;
     let rows = match show {
         it if it == STATUS => status(sim, now_ms),
         it if it == tables.nodes => nodes(sim),
@@ -44,6 +45,10 @@ pub(super) fn table(sim: &KaiwudbSim, text: &str, now_ms: u64) -> Option<ResultT
                 row(sim.effective_replicas(), sim.ranges - under_replicated),
             ]
         }
+        it if it == tables.placement[0] => {
+            sim.nodes.keys().map(|id| vec![json!(id.to_string()); 2]).collect()
+        }
+        it if it == tables.placement[1] => sim.range_holders(),
         // The simulator has no upgrade marks.
         _ => sim.nodes.keys().map(|id| vec![json!(id.to_string()), json!("f")]).collect(),
     };

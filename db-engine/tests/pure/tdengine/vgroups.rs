@@ -37,7 +37,7 @@ fn vnodes_parse_with_sizes_and_leaders() {
 #[test]
 fn topology_includes_vgroup_layout() {
     let (replica_map, view) =
-        (replica_map(STEADY).unwrap().layout, topology_at(STEADY).layout.unwrap());
+        (replica_map(STEADY).unwrap().layout, topology_at(STEADY).replicas.unwrap().layout.clone());
     assert_eq!(view.all_holders(), replica_map.all_holders());
     assert!(replica_map.groups().all(|at| view.leader(at) == replica_map.leader(at)));
 }

@@ -1,0 +1,56 @@
+//! Reads which nodes hold the replicas of each range.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::dialect::StatusQueries;
+use super::queries::count;
+use crate::engine::{ResponseError, Topology};
+use crate::placement::layout::{MoveRole, RegionKind};
+use crate::replica_map::{ReplicaMap, ReportedReplica};
+use crate::rows::Rows;
+use crate::statement::Answer;
+
+/// Parses the responses to [`StatusQueries::placement`], in order.
+///
+/// A range lists stores, whose IDs are allocated separately from node IDs. A store that belongs to no member still counts toward
+/// its ranges' quorum, so the map lists that store as an unreachable member named `store N`.
+///
+/// # Errors
+/// [`ResponseError`] if a response is refused, missing, empty or malformed.
+pub(super) fn read(
+    tables: &StatusQueries,
+    responses: &[Answer],
+    topology: &Topology,
+) -> Result<ReplicaMap, ResponseError> {
+    let [stores, ranges] = tables.placement;
+    let stores = Rows::non_empty(stores, responses.first())?;
+    let ranges = Rows::non_empty(ranges, responses.get(1))?;
+    let id = |value: &Value| i64::try_from(count(value)?).ok();
+    let by_node: BTreeMap<i64, &String> =
+        topology.members.iter().map(|(address, member)| (member.id, address)).collect();
+    let owners = stores.column("store_id", id)?.into_iter().zip(stores.column("node_id", id)?);
+    let by_store: BTreeMap<i64, &String> =
+        owners.filter_map(|(store, node)| Some((store, *by_node.get(&node)?))).collect();
+    let mut members: BTreeMap<String, MoveRole> =
+        topology.members.keys().map(|address| (address.clone(), MoveRole::Balanced)).collect();
+    let mut replicas = Vec::new();
+    let holders = ranges.column("replicas", store_ids)?;
+    for (group, stores) in ranges.column("range_id", id)?.into_iter().zip(holders) {
+        for store in stores {
+            let member = by_store.get(&store).map_or_else(|| format!("store {store}"), |it| (*it).clone());
+            members.entry(member.clone()).or_insert(MoveRole::Frozen);
+            let (kind, database) = (RegionKind::Data, String::new());
+            replicas.push(ReportedReplica { group, kind, database, member, bytes: None, is_leader: false });
+        }
+    }
+    ReplicaMap::new(members.into_iter().collect(), replicas)
+        .map_err(|_| ranges.invalid_column("replicas"))
+}
+
+/// Parses a non-empty array such as `{1,2,4}`.
+fn store_ids(value: &Value) -> Option<Vec<i64>> {
+    let list = value.as_str()?.strip_prefix('{')?.strip_suffix('}')?;
+    list.split(',').map(|id| id.parse().ok()).collect()
+}
