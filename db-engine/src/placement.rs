@@ -17,6 +17,7 @@ pub mod obstacle;
 pub mod layout;
 pub mod leaders;
 pub mod rounds;
+pub mod separate;
 mod shares;
 pub mod split;
 pub mod explain;

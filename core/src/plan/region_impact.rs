@@ -38,6 +38,9 @@ pub struct RegionImpact {
     /// The replica moves that drain removed members, or that give new members their share of the data immediately. Moves onto new
     /// members may be only an estimate, which the plan does not run.
     pub moving: Option<MoveSummary>,
+    /// True if the moves separate replicas that share a node or a zone, instead of balancing or draining members.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub separates: bool,
 }
 
 impl RegionImpact {

@@ -30,6 +30,7 @@ mod rest;
 mod rounds;
 mod idle;
 mod info;
+mod separate;
 mod sim;
 mod simulated;
 mod split;

@@ -1,6 +1,7 @@
 //! Failure tolerance: what `status` reports, and whether the sandbox then does what `--without` predicted.
 
 mod decision;
+mod repair;
 
 use db_engine::engine::host;
 use db_engine::replica_map::Load;

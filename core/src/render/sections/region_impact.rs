@@ -42,6 +42,7 @@ pub(crate) fn format_impact(plan: &Plan, impact: &RegionImpact, is_full: bool) -
     };
     let change: Vec<String> = added.into_iter().chain(removed).collect();
     let change = match change.is_empty() {
+        true if impact.separates => "some replicas share a node or a zone".to_owned(),
         true => "the data is unbalanced".to_owned(),
         false => change.join("; "),
     };
@@ -154,6 +155,11 @@ fn moves(
         (true, _) if is_scale_in => "No data will move.".to_owned(),
         (false, _) if is_scale_in => format!(
             "{} will move to the remaining members.{}",
+            moved(impact, moving),
+            duration(impact, moving)
+        ),
+        (false, _) if impact.separates => format!(
+            "{} will move to other nodes or zones, as `spread` requires.{}",
             moved(impact, moving),
             duration(impact, moving)
         ),

@@ -6,6 +6,7 @@ pub mod layout;
 pub mod moves;
 pub mod partial;
 pub mod after_migrations;
+pub mod separation;
 pub mod shares;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -51,6 +52,8 @@ pub fn clusters_needing_replica_map(
             return false;
         };
         may_move((stack, desired, observed), name, cluster)
+            || separation::required_domain(stack, name).is_some()
+                && separation::movable_replicas(observed, cluster).is_some()
             || driver(cluster.database.engine).info().can_move_groups
                 && reported.members.values().any(has_failed)
     };
@@ -209,6 +212,7 @@ pub fn base_impact(context: &RegionContext<'_>, departing: &BTreeSet<u32>) -> Re
         leaders: topology.and_then(LeaderCounts::from_topology),
         forecast: None,
         moving: None,
+        separates: false,
     }
 }
 

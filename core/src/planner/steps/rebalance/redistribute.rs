@@ -8,7 +8,7 @@ use db_engine::placement::evacuate::EvacuationError;
 
 use crate::desired::DesiredCluster;
 use crate::observed::ReplicaMapView;
-use crate::plan::region_impact::RegionImpact;
+use crate::plan::region_impact::{MoveSummary, RegionImpact};
 use crate::plan::step::StepId;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::locations::Locations;
@@ -18,7 +18,7 @@ use crate::planner::facts::membership::{members, retired_pools};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::removals;
 use crate::planner::steps::rebalance::{
-    clear_compute_pools, move_regions, raise_group_counts, split_regions,
+    clear_compute_pools, move_regions, raise_group_counts, separate_replicas, split_regions,
 };
 use crate::planner::steps::scale_in::{check_removals, empty_members};
 
@@ -93,16 +93,61 @@ pub fn steps(
         }
         check_removals::check_without_placement(input, plan, (name, cluster));
     }
-    with_regions(input, (name, cluster), |context, departing| {
+    let impacts = plan.impacts.len();
+    let drained = with_regions(input, (name, cluster), |context, departing| {
         if may_move() && !departing.is_empty() {
             return drain(plan, cluster, context, departing, evacuation?);
         }
-        if may_move() {
+        // Separation comes before balance. A follow-up plan rebalances, and keeps the replicas apart.
+        let separates = departing.is_empty() && separate(plan, cluster, context);
+        if may_move() && !separates {
             fill(plan, cluster, context);
         }
         check_removals::check_with_placement(plan, cluster, context, "the member has failed");
         None
-    })
+    });
+    // A plan that changes the placement describes the co-located groups in its impact.
+    if plan.impacts.len() == impacts {
+        separate_replicas::report(input, plan, cluster);
+    }
+    drained
+}
+
+/// Separates the replicas that share a node or a zone, if the stack requires that. Returns whether any replica moves.
+fn separate(plan: &mut PlanDraft, cluster: &DesiredCluster, context: &RegionContext<'_>) -> bool {
+    let Some(moves) = separate_replicas::plan_moves(plan, cluster, context) else { return false };
+    let mut moving = summarize(context, &moves);
+    for (index, one) in moving.moves.iter_mut().enumerate() {
+        one.because = separate_replicas::reason(context, &moves, index);
+    }
+    let impact = add_moves(plan, cluster, context, &moves, moving);
+    plan.impacts.push(RegionImpact { separates: true, ..impact });
+    true
+}
+
+/// Schedules and describes moves whose targets tsinfra has chosen.
+fn summarize(context: &RegionContext<'_>, planned: &PlannedMoves) -> MoveSummary {
+    let PlannedMoves { layout, goal, outcome } = planned;
+    let ordered = match driver(context.engine).info().max_concurrent_moves {
+        Some(at_once) => moves::schedule(layout, &outcome.moves, at_once),
+        None => planned.schedule(),
+    };
+    let decided = RegionContext { chooses_targets: true, ..*context };
+    moves::summarize_moves(&decided, layout, *goal, (outcome, &ordered))
+}
+
+/// Adds the steps for moves that follow all other changes to the cluster, and returns their impact.
+fn add_moves(
+    plan: &mut PlanDraft,
+    cluster: &DesiredCluster,
+    context: &RegionContext<'_>,
+    planned: &PlannedMoves,
+    moving: MoveSummary,
+) -> RegionImpact {
+    let (input, named_cluster) = (context.input, (context.cluster, cluster));
+    let after = move_regions::prepare_moves(input, plan, named_cluster);
+    move_regions::steps(input, plan, named_cluster, (context, planned), &moving, after);
+    RegionImpact { moving: Some(moving), ..regions::base_impact(context, &BTreeSet::new()) }
 }
 
 /// Rebalances a cluster by splitting or moving region groups. Used only if the plan removes no member.
@@ -114,19 +159,8 @@ fn fill(plan: &mut PlanDraft, cluster: &DesiredCluster, context: &RegionContext<
     let context = RegionContext { future_groups: &group_counts, ..*context };
     let filling = if is_split { None } else { due_moves(plan, cluster, &context, departing) };
     if let Some(filling) = filling {
-        let PlannedMoves { layout, goal: wanted, outcome: found } = &filling;
-        let ordered = match driver(context.engine).info().max_concurrent_moves {
-            Some(at_once) => moves::schedule(layout, &found.moves, at_once),
-            None => filling.schedule(),
-        };
-        let decided = RegionContext { chooses_targets: true, ..context };
-        let moving = moves::summarize_moves(&decided, layout, *wanted, (found, &ordered));
-        let after = move_regions::prepare_moves(input, plan, named_cluster);
-        move_regions::steps(input, plan, named_cluster, (&context, &filling), &moving, after);
-        plan.impacts.push(RegionImpact {
-            moving: Some(moving),
-            ..regions::base_impact(&context, departing)
-        });
+        let impact = add_moves(plan, cluster, &context, &filling, summarize(&context, &filling));
+        plan.impacts.push(impact);
     } else if is_filled_later(cluster, &context) {
         plan.impacts.push(regions::base_impact(&context, departing));
     } else if !context.joining.is_empty() {
