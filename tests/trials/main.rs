@@ -7,6 +7,7 @@ mod mistaken;
 mod rows;
 mod separation;
 mod simulated;
+mod zones;
 
 /// With the system allocator, allocation took 25% of a trial's time.
 #[global_allocator]

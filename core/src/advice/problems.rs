@@ -71,7 +71,9 @@ fn cluster_problems(
             || observed.pods_of(&pool.stateful_set).next().is_some()
     };
     if let Some(first) = found.first_mut().filter(|_| !cluster.pools.iter().any(exists)) {
-        first.why = format!("{cluster_address} is not deployed: it was destroyed, or has not been applied yet");
+        first.why = format!(
+            "{cluster_address} is not deployed: it was destroyed, or has not been applied yet"
+        );
     }
     let is_unreachable =
         matches!(observed.databases.get(name), Some(DatabaseView::Unreachable { .. }));

@@ -56,10 +56,12 @@ fn backlogs(desired: &Desired, observed: &Observed) -> (ReadScope, BTreeMap<Stre
     for (name, cluster) in &desired.clusters {
         let Some(topology) = observed.topology(name) else { continue };
         let (database, groups) = (&cluster.database, || topology.data_groups.keys().copied());
-        let reports = observed.replication_reports(database, &holders(database, topology, groups()));
+        let reports =
+            observed.replication_reports(database, &holders(database, topology, groups()));
         let behind = links(topology, groups(), &reports, None).into_iter().filter_map(|link| {
             let LinkState::Measured(progress) = link.state else { return None };
-            let sender = || ObjectKey::namespaced(Kind::Pod, &database.namespace, host(link.sender));
+            let sender =
+                || ObjectKey::namespaced(Kind::Pod, &database.namespace, host(link.sender));
             (progress.lag() > 0)
                 .then(|| ((sender(), (link.group, link.peer.to_owned())), progress.written))
         });

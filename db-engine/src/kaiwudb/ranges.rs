@@ -39,10 +39,18 @@ pub(super) fn read(
     let holders = ranges.column("replicas", store_ids)?;
     for (group, stores) in ranges.column("range_id", id)?.into_iter().zip(holders) {
         for store in stores {
-            let member = by_store.get(&store).map_or_else(|| format!("store {store}"), |it| (*it).clone());
+            let member =
+                by_store.get(&store).map_or_else(|| format!("store {store}"), |it| (*it).clone());
             members.entry(member.clone()).or_insert(MoveRole::Frozen);
             let (kind, database) = (RegionKind::Data, String::new());
-            replicas.push(ReportedReplica { group, kind, database, member, bytes: None, is_leader: false });
+            replicas.push(ReportedReplica {
+                group,
+                kind,
+                database,
+                member,
+                bytes: None,
+                is_leader: false,
+            });
         }
     }
     ReplicaMap::new(members.into_iter().collect(), replicas)

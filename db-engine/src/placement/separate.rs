@@ -33,7 +33,9 @@ pub struct SeparationRepair {
 pub fn separate(layout: &Layout, widest: FailureDomain) -> SeparationRepair {
     let mut repair = Repair::new(layout);
     let (mut moves, mut groups, mut without_room) = (Vec::new(), 0, 0);
-    let can_send = |it: &u32| matches!(layout.member(*it).move_role, MoveRole::Balanced | MoveRole::SourceOnly);
+    let can_send = |it: &u32| {
+        matches!(layout.member(*it).move_role, MoveRole::Balanced | MoveRole::SourceOnly)
+    };
     let domains = || FailureDomain::ALL.into_iter().rev().filter(|it| *it <= widest);
     for group in layout.groups().filter(|group| layout.holders(*group).iter().all(can_send)) {
         let before = moves.len();
@@ -46,7 +48,8 @@ pub fn separate(layout: &Layout, widest: FailureDomain) -> SeparationRepair {
             }
         }
         groups += usize::from(moves.len() > before);
-        without_room += usize::from(domains().any(|it| repair.best_move(group, it, false).is_some()));
+        without_room +=
+            usize::from(domains().any(|it| repair.best_move(group, it, false).is_some()));
     }
     let draft = &repair.draft;
     let shares = Shares::new(layout, &draft.held, Separation::Members, 0).ok();
@@ -84,7 +87,10 @@ impl<'a> Repair<'a> {
     fn list(&mut self, index: u32) {
         let member = self.draft.layout.member(index);
         if member.move_role == MoveRole::Balanced {
-            self.targets.entry(member.zone).or_default().insert((self.draft.held[index as usize], index));
+            self.targets
+                .entry(member.zone)
+                .or_default()
+                .insert((self.draft.held[index as usize], index));
         }
     }
 
@@ -110,7 +116,12 @@ impl<'a> Repair<'a> {
     }
 
     /// Returns the replica and the target of the move that best evens out a group across `domain`, if any move does.
-    fn best_move(&self, group: u32, domain: FailureDomain, needs_room: bool) -> Option<(usize, u32)> {
+    fn best_move(
+        &self,
+        group: u32,
+        domain: FailureDomain,
+        needs_room: bool,
+    ) -> Option<(usize, u32)> {
         let unmoved = self.draft.layout.replicas(group).filter(|it| !self.draft.is_moved(*it));
         let sources = unmoved.filter_map(|replica| {
             let source = self.draft.origin(replica);
@@ -130,7 +141,12 @@ impl<'a> Repair<'a> {
     }
 
     /// Returns the member with the fewest neighbours within `limits`, and among those the emptiest.
-    fn best_target(&self, (group, replica): (u32, usize), limits: Neighbours, needs_room: bool) -> Option<u32> {
+    fn best_target(
+        &self,
+        (group, replica): (u32, usize),
+        limits: Neighbours,
+        needs_room: bool,
+    ) -> Option<u32> {
         let layout = self.draft.layout;
         let mut best: Option<(Neighbours, u64, u32)> = None;
         for zone in self.targets.values() {
@@ -139,7 +155,8 @@ impl<'a> Repair<'a> {
                 if in_zone > limits.0 {
                     break;
                 }
-                let is_holder = |it: usize| [self.draft.origin(it), self.draft.planned[it]].contains(&member);
+                let is_holder =
+                    |it: usize| [self.draft.origin(it), self.draft.planned[it]].contains(&member);
                 let is_full = needs_room && !self.draft.fits(replica, member, 0);
                 if on_host > limits.1 || is_full || layout.replicas(group).any(is_holder) {
                     continue;

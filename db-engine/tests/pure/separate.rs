@@ -8,8 +8,11 @@ use db_engine::placement::separation_loss::{FailureDomain, SeparationLoss};
 fn layout(members: Vec<LayoutMember>, groups: &[Vec<u32>]) -> Layout {
     let mut layout = Layout::new(members);
     for holders in groups {
-        let replicas: Vec<Replica> = holders.iter().map(|it| Replica { member: *it, bytes: 10 }).collect();
-        layout.push(Group { kind: RegionKind::Data, database: 0, load: 1, leader: None }, &replicas).unwrap();
+        let replicas: Vec<Replica> =
+            holders.iter().map(|it| Replica { member: *it, bytes: 10 }).collect();
+        layout
+            .push(Group { kind: RegionKind::Data, database: 0, load: 1, leader: None }, &replicas)
+            .unwrap();
     }
     layout
 }
@@ -55,12 +58,25 @@ fn moves_are_safe_minimal_and_final() {
                     let [zones, hosts] = shared_pairs(&before, members);
                     (if domain == FailureDomain::Zone { zones } else { 0 }, hosts, moved)
                 };
-                let subsets = (0..1_u32 << before.members().len()).filter(|it| it.count_ones() as usize == holders.len());
-                let members = |bits: u32| Vec::from_iter(before.member_indexes().filter(|it| bits >> it & 1 == 1));
-                let allowed = subsets.map(members).filter(|it| shared_pairs(&before, it)[0] <= shared_pairs(&before, holders)[0]);
+                let subsets = (0..1_u32 << before.members().len())
+                    .filter(|it| it.count_ones() as usize == holders.len());
+                let members = |bits: u32| {
+                    Vec::from_iter(before.member_indexes().filter(|it| bits >> it & 1 == 1))
+                };
+                let allowed = subsets
+                    .map(members)
+                    .filter(|it| shared_pairs(&before, it)[0] <= shared_pairs(&before, holders)[0]);
                 let best = allowed.map(|it| rank(&it)).min().unwrap();
-                assert_eq!(rank(after.holders(group)), best, "seed {seed}, {domain:?}, group {group}");
-                assert_eq!(moves.iter().filter(|it| it.group == group).count(), best.2, "seed {seed}");
+                assert_eq!(
+                    rank(after.holders(group)),
+                    best,
+                    "seed {seed}, {domain:?}, group {group}"
+                );
+                assert_eq!(
+                    moves.iter().filter(|it| it.group == group).count(),
+                    best.2,
+                    "seed {seed}"
+                );
             }
         }
     }
@@ -69,8 +85,16 @@ fn moves_are_safe_minimal_and_final() {
 
 #[test]
 fn full_and_closed_members_receive_nothing() {
-    let with_third = |third| layout(vec![LayoutMember::plain(0), LayoutMember::plain(0), third], &[vec![0, 1], vec![0, 1]]);
-    let small = separate(&with_third(LayoutMember { capacity: 15, ..LayoutMember::plain(1) }), FailureDomain::Host);
+    let with_third = |third| {
+        layout(
+            vec![LayoutMember::plain(0), LayoutMember::plain(0), third],
+            &[vec![0, 1], vec![0, 1]],
+        )
+    };
+    let small = separate(
+        &with_third(LayoutMember { capacity: 15, ..LayoutMember::plain(1) }),
+        FailureDomain::Host,
+    );
     assert_eq!((small.groups, small.without_room), (1, 1));
     let closed = LayoutMember { move_role: MoveRole::SourceOnly, ..LayoutMember::plain(1) };
     assert_eq!(separate(&with_third(closed), FailureDomain::Host).outcome.moves, []);

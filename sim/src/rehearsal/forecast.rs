@@ -49,6 +49,8 @@ pub struct RehearsalResult {
     /// The result of killing tsinfra after each action of the plan.
     pub crashes: Vec<CrashResult>,
     pub tally: SoakSummary,
+    /// The number of kinds of fault that apply to the cluster.
+    pub fault_kinds: usize,
     /// True if faults were injected at only a sample of the requests.
     pub is_sample: bool,
     /// The trials that violated a safety rule or ended with different objects than the fault-free run.
@@ -175,9 +177,10 @@ pub async fn rehearse_with_progress(
         return Err(SimulationMismatch(other));
     }
     let operations = std::slice::from_ref(&operation);
+    let kinds = Fault::for_cluster(&operation.base);
     let places: Vec<TrialCase> = match (request.is_quick, is_sample) {
         (true, _) => Vec::new(),
-        (false, true) => sample::sample_faults(baseline.effects),
+        (false, true) => sample::sample_faults(&kinds, baseline.effects),
         (false, false) => soak::exhaustive_cases(operations),
     };
     let steps = steps.into_iter().scan(StartedWork::default(), |started, id| {
@@ -220,6 +223,7 @@ pub async fn rehearse_with_progress(
         margins: margins.collect(),
         crashes,
         tally,
+        fault_kinds: kinds.len(),
         is_sample: is_sample && (!request.is_quick || actions.len() < baseline.actions.len()),
         failures,
     })

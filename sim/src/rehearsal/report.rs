@@ -225,7 +225,7 @@ fn write_trials(text: &mut String, result: &RehearsalResult) {
         let trials = format!(
             "{} ({} fault types, one per trial, injected at {})",
             count(tally.trials, "additional trial"),
-            Fault::ALL.len(),
+            result.fault_kinds,
             if result.is_sample { "a sample of requests" } else { "every request" }
         );
         let line = match broken {

@@ -24,8 +24,9 @@ pub struct TrialFailure {
 pub fn exhaustive_cases(operations: &[TrialOperation]) -> Vec<TrialCase> {
     let mut cases = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
+        let kinds = Fault::for_cluster(&operation.base);
         for effect in 0..operation.baseline.effects.max(1) {
-            for fault in Fault::ALL {
+            for fault in kinds.iter().copied() {
                 cases.push((index, BTreeMap::from([(effect, fault)])));
             }
         }
@@ -39,7 +40,8 @@ pub fn random_case(operations: &[TrialOperation], seed: u64) -> TrialCase {
     let mut draw = |bound| random.below(bound);
     let index = draw(operations.len());
     let effects = operations[index].baseline.effects.max(1);
-    let faults = (0..=draw(3)).map(|_| (draw(effects), Fault::ALL[draw(Fault::ALL.len())]));
+    let kinds = Fault::for_cluster(&operations[index].base);
+    let faults = (0..=draw(3)).map(|_| (draw(effects), kinds[draw(kinds.len())]));
     (index, faults.collect())
 }
 

@@ -34,7 +34,8 @@ impl SimCluster {
             let short = full.split_once('/').map_or("", |(_, cluster)| cluster);
             ([format!("cluster.{short}"), full.clone()], FaultTarget::Database(full.clone()))
         });
-        let all: Vec<([String; 2], FaultTarget)> = nodes.chain(zones).chain(pods).chain(databases).collect();
+        let all: Vec<([String; 2], FaultTarget)> =
+            nodes.chain(zones).chain(pods).chain(databases).collect();
         let named: Vec<_> =
             all.iter().filter(|(names, _)| names.iter().any(|it| it == name)).collect();
         match named.as_slice() {

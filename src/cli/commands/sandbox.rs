@@ -102,7 +102,9 @@ pub(crate) fn run(
             sandbox.modify_cluster(|cluster| cluster.fail(&victim));
             let effect = match victim {
                 FaultTarget::Node(_) => "is NotReady, and its pods have stopped",
-                FaultTarget::Zone(_) => "is down: its nodes are NotReady, and their pods have stopped",
+                FaultTarget::Zone(_) => {
+                    "is down: its nodes are NotReady, and their pods have stopped"
+                }
                 FaultTarget::Member(_) => "now crashes on every start",
                 FaultTarget::Database(_) => "no longer responds",
             };

@@ -142,7 +142,9 @@ fn serves_writes(world: &Sandbox, stack: &Stack) -> bool {
         let schemas = map.layout.groups().filter(|it| {
             map.layout.group(*it).kind == db_engine::placement::layout::RegionKind::Schema
         });
-        schemas.map(|it| map.layout.holders(it)).all(|it| 2 * it.iter().filter(is_up).count() > it.len())
+        schemas
+            .map(|it| map.layout.holders(it))
+            .all(|it| 2 * it.iter().filter(is_up).count() > it.len())
     });
     topology.leaderless.is_empty() && has_schema_majorities
 }
@@ -156,23 +158,34 @@ fn sandbox_does_what_without_predicts() {
             let world = loaded(&stack, 6, 3);
             let seen = surveyed(&world, &stack);
             let deployment = Deployment::observe(&seen.observed, database(&seen)).unwrap();
-            for names in [&["z0"][..], &["z1"], &["z2"], &["z0", "z1"], &["worker-1"], &["worker-2", "z2"]] {
+            for names in
+                [&["z0"][..], &["z1"], &["z2"], &["z0", "z1"], &["worker-1"], &["worker-2", "z2"]]
+            {
                 let names: Vec<String> = names.iter().map(|it| (*it).to_owned()).collect();
-                let predicted = AssumedOutage::resolve(&seen.observed, &names).unwrap().impact(&deployment);
+                let predicted =
+                    AssumedOutage::resolve(&seen.observed, &names).unwrap().impact(&deployment);
                 let failed = Sandbox::from_snapshot(world.snapshot());
                 for name in &names {
                     failed.modify_cluster(|it| it.fail(&it.find_fault_target(name).unwrap()));
                 }
                 let case = format!("{engine}, {members} members, without {names:?}: {predicted:?}");
-                assert_eq!(predicted.serves_writes(), Some(serves_writes(&failed, &stack)), "{case}");
+                assert_eq!(
+                    predicted.serves_writes(),
+                    Some(serves_writes(&failed, &stack)),
+                    "{case}"
+                );
                 outcomes.insert(predicted.serves_writes());
                 let after = block_on(survey::observe(&failed, &stack, |_| ())).unwrap().observed;
                 let stopped = after.of_kind(Kind::Pod).filter(|(_, pod)| !pod.is_serving());
                 let stopped: Vec<&str> = stopped.map(|(key, _)| key.name.as_str()).collect();
                 assert_eq!(stopped, predicted.members, "{case}");
-                let Some(map) = after.topology("db").and_then(|it| it.replicas.as_ref()) else { continue };
+                let Some(map) = after.topology("db").and_then(|it| it.replicas.as_ref()) else {
+                    continue;
+                };
                 let is_stopped = |it: &u32| stopped.contains(&host(&map.members[*it as usize]));
-                let gone = (0..).zip(&map.groups).filter(|(at, _)| map.layout.holders(*at).iter().all(is_stopped));
+                let gone = (0..)
+                    .zip(&map.groups)
+                    .filter(|(at, _)| map.layout.holders(*at).iter().all(is_stopped));
                 let lost = predicted.without_replica.iter().map(|group| group.id);
                 assert!(gone.map(|(_, id)| *id).eq(lost), "{case}");
             }

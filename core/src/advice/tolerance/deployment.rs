@@ -74,7 +74,8 @@ impl<'a> Deployment<'a> {
         let map = placement.as_ref().ok().copied().flatten();
         let stack = database.labels.get(LABEL_STACK).map(String::as_str);
         let pods = observed.objects.of_cluster(&database.cluster);
-        let pods = pods.filter(|(key, pod)| key.kind == Kind::Pod && pod.label(LABEL_STACK) == stack);
+        let pods =
+            pods.filter(|(key, pod)| key.kind == Kind::Pod && pod.label(LABEL_STACK) == stack);
         let pods: BTreeMap<&str, &LiveObject> = pods.map(|(key, pod)| (&*key.name, pod)).collect();
         let listed = topology.into_iter().flat_map(|it| it.members.keys().chain(it.voters.keys()));
         let listed = listed.chain(map.into_iter().flat_map(|map| &map.members));
@@ -174,7 +175,8 @@ fn groups<'a>(
     indexes: &BTreeMap<&str, usize>,
 ) -> Vec<PlacedGroup<'a>> {
     let replicated = || topology.data_groups.keys().copied();
-    let reports = observed.replication_reports(database, &holders(database, topology, replicated()));
+    let reports =
+        observed.replication_reports(database, &holders(database, topology, replicated()));
     let is_asynchronous = driver(database.engine).info().replication.is_some()
         && reports.values().all(|report| report.gauges != Gauges::Synchronous);
     let mut lags: BTreeMap<i64, BTreeMap<(usize, usize), PeerLag>> = BTreeMap::new();
@@ -190,7 +192,9 @@ fn groups<'a>(
             LinkState::Measured(it) => PeerLag::Momentary(it.lag()),
             LinkState::Unmetered(_) | LinkState::Unknown(_) => PeerLag::Unknown(link.to_string()),
         };
-        if let Some((sender, peer)) = indexes.get(host(link.sender)).zip(indexes.get(host(link.peer))) {
+        if let Some((sender, peer)) =
+            indexes.get(host(link.sender)).zip(indexes.get(host(link.peer)))
+        {
             lags.entry(link.group).or_default().insert((*sender, *peer), lag);
         }
     }

@@ -94,7 +94,8 @@ impl<'a> Deployment<'a> {
             members.iter().filter(|it| failing.contains(self.members[**it].name)).count() > 1
         };
         let mut groups = impact.unwritable.iter().chain(&impact.without_replica);
-        impact.lost_quorum.is_some() && several(&self.voters) || groups.any(|it| several(&it.holders))
+        impact.lost_quorum.is_some() && several(&self.voters)
+            || groups.any(|it| several(&it.holders))
     }
 
     /// Adds the writes that a group's failing members have not copied to any of the members that are `left`.
@@ -105,7 +106,8 @@ impl<'a> Deployment<'a> {
         left: &[usize],
     ) {
         let mut is_lagging = false;
-        let senders = group.holders.iter().filter(|it| self.members[**it].is_up && !left.contains(it));
+        let senders =
+            group.holders.iter().filter(|it| self.members[**it].is_up && !left.contains(it));
         for sender in senders {
             let (mut least, mut is_current, mut unknown) = (None::<u64>, false, None);
             for peer in left {
@@ -123,7 +125,8 @@ impl<'a> Deployment<'a> {
                     None => unknown = Some(format!("the replication lag of {name} is unknown")),
                 }
             }
-            impact.unreplicated_writes = impact.unreplicated_writes.saturating_add(least.unwrap_or(0));
+            impact.unreplicated_writes =
+                impact.unreplicated_writes.saturating_add(least.unwrap_or(0));
             if !is_current {
                 is_lagging |= unknown.is_none();
                 impact.unknown_lag = impact.unknown_lag.take().or(unknown);
@@ -152,7 +155,8 @@ impl LossImpact<'_> {
     /// Returns whether stored data would be lost, apart from the latest writes, or `None` if that is unknown.
     pub fn loses_data(&self) -> Option<bool> {
         let is_known = self.doubt.is_none() && self.unknown_lag.is_none();
-        let loses = self.loses_metadata() || !self.without_replica.is_empty() || !self.lagging.is_empty();
+        let loses =
+            self.loses_metadata() || !self.without_replica.is_empty() || !self.lagging.is_empty();
         if loses { Some(true) } else { is_known.then_some(false) }
     }
 
@@ -197,7 +201,8 @@ impl LossImpact<'_> {
     }
 
     fn lost_writes(&self, terms: &EngineTerms) -> Option<String> {
-        let (writes, s) = (self.unreplicated_writes, if self.unreplicated_writes == 1 { "" } else { "s" });
+        let (writes, s) =
+            (self.unreplicated_writes, if self.unreplicated_writes == 1 { "" } else { "s" });
         (!self.lagging.is_empty()).then(|| {
             let (writes, groups) = (format_thousands(writes), list(&self.lagging, terms));
             format!("{writes} unreplicated write request{s} to {groups}")

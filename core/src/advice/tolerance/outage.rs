@@ -31,7 +31,8 @@ impl AssumedOutage {
     pub fn resolve(observed: &Observed, names: &[String]) -> Result<Self, UnknownLocation> {
         let listed = || observed.of_kind(Kind::Node);
         let used = observed.of_kind(Kind::Pod).filter_map(|(_, pod)| pod.as_pod().node_name());
-        let nodes: BTreeSet<&str> = listed().map(|(key, _)| key.name.as_str()).chain(used).collect();
+        let nodes: BTreeSet<&str> =
+            listed().map(|(key, _)| key.name.as_str()).chain(used).collect();
         let zones = listed().filter_map(|(_, node)| node.label(LABEL_ZONE));
         let zones: BTreeSet<&str> = zones.filter(|zone| !zone.is_empty()).collect();
         let select = |known: &BTreeSet<&str>| -> BTreeSet<String> {

@@ -48,7 +48,8 @@ pub(super) fn text(deployment: &Deployment<'_>, spread: Option<Spread>) -> Strin
         node => ("Node failure: ", node),
     };
     let is_empty = deployment.groups.is_empty() && deployment.doubt.is_none();
-    let empty = if is_empty { format!(" (no {}s yet)", deployment.terms.group) } else { String::new() };
+    let empty =
+        if is_empty { format!(" (no {}s yet)", deployment.terms.group) } else { String::new() };
     let mut text = format!("  Failure tolerance: {}{empty}\n", headline(&tolerance).1);
     text.extend(reason(survival, deployment.terms).map(|why| detail(&format!("{label}{why}"))));
     let kind = if tolerance.node == Survival::Survives { Spread::Zone } else { Spread::Node };
@@ -111,14 +112,21 @@ pub fn outage_text(cluster: &str, deployment: &Deployment<'_>, outage: &AssumedO
         Some(false) => "no data is lost",
         None => "data may be lost",
     };
-    let head = format!("Cluster `{cluster}` without {}: {writes}, and {data}.", outage.names().join(", "));
-    let members = if impact.members.is_empty() { "none".to_owned() } else { summarize_names(&impact.members) };
+    let head =
+        format!("Cluster `{cluster}` without {}: {writes}, and {data}.", outage.names().join(", "));
+    let members = if impact.members.is_empty() {
+        "none".to_owned()
+    } else {
+        summarize_names(&impact.members)
+    };
     let mut text = format!("\n{}\n", wrap(&escape_untrusted(&head), "", "  "));
     text += &detail(&format!("Members that fail: {members}"));
     text += &already_down(deployment);
     text.extend(impact.stopped(terms).iter().map(|it| detail(&format!("Downtime: {it}"))));
     let lost = impact.lost(terms).into_iter();
-    text.extend(lost.map(|it| detail(&format!("Data loss, unless the volumes are recovered: {it}"))));
+    text.extend(
+        lost.map(|it| detail(&format!("Data loss, unless the volumes are recovered: {it}"))),
+    );
     let unknown = impact.doubt.iter().chain(&impact.unknown_lag);
     text.extend(unknown.map(|why| detail(&format!("Unknown: {why}"))));
     text
@@ -128,7 +136,8 @@ pub fn outage_text(cluster: &str, deployment: &Deployment<'_>, outage: &AssumedO
 pub fn outage_json(deployment: &Deployment<'_>, outage: &AssumedOutage) -> Value {
     let impact: LossImpact<'_> = outage.impact(deployment);
     let groups = |groups: &[&PlacedGroup<'_>]| -> Vec<Value> {
-        let database = |it: &PlacedGroup<'_>| json!((!it.database.is_empty()).then_some(it.database));
+        let database =
+            |it: &PlacedGroup<'_>| json!((!it.database.is_empty()).then_some(it.database));
         groups.iter().map(|it| json!({ "id": it.id, "database": database(it) })).collect()
     };
     let is_measured = impact.doubt.is_none() && impact.unknown_lag.is_none();

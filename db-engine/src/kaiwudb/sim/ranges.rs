@@ -147,7 +147,8 @@ impl KaiwudbSim {
     /// Rows of range IDs and store IDs that agree with the nodes' replica counts. Each range goes to the nodes with the most
     /// replicas left to assign. Ties are broken at random, so that any two nodes share ranges, as [`Self::has_quorum`] assumes.
     pub(super) fn range_holders(&self) -> Vec<Vec<Value>> {
-        let mut left: Vec<(i64, u64)> = self.nodes.iter().map(|(id, it)| (*id, it.replicas)).collect();
+        let mut left: Vec<(i64, u64)> =
+            self.nodes.iter().map(|(id, it)| (*id, it.replicas)).collect();
         let (mut random, mut rows) = (SplitMix(0), Vec::new());
         for range in 0..self.ranges {
             left.retain(|(_, replicas)| *replicas > 0);
@@ -155,7 +156,8 @@ impl KaiwudbSim {
             left = random.sample(&left, left.len());
             left.sort_by_key(|(_, replicas)| Reverse(*replicas));
             let mut stores = Vec::new();
-            for (id, replicas) in left.iter_mut().take(usize::try_from(size).unwrap_or(usize::MAX)) {
+            for (id, replicas) in left.iter_mut().take(usize::try_from(size).unwrap_or(usize::MAX))
+            {
                 *replicas -= 1;
                 stores.push(id.to_string());
             }

@@ -5,7 +5,8 @@ use serde_json::json;
 use super::*;
 
 fn stores(pairs: &[(u32, u32)]) -> Answer {
-    let rows = pairs.iter().map(|(node, store)| vec![json!(node.to_string()), json!(store.to_string())]);
+    let rows =
+        pairs.iter().map(|(node, store)| vec![json!(node.to_string()), json!(store.to_string())]);
     let columns = TABLES.placement[0].columns.iter().map(|it| (*it).to_owned()).collect();
     Answer::ResultTable(ResultTable { columns, rows: rows.collect() })
 }

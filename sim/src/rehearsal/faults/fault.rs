@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::sandbox::DatabaseFault;
+use crate::sandbox::{DatabaseFault, SimCluster};
 
 /// A fault that is injected at one write request of a run. A request that may change something is also called an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +36,8 @@ pub enum Fault {
     MemberCrashes,
     /// A node is temporarily unreachable.
     NodeLost,
+    /// Every node of one zone is temporarily unreachable.
+    ZoneLost,
     /// Volume provisioning stalls temporarily.
     StorageStalls,
     DatabaseSilent,
@@ -61,6 +63,7 @@ pub enum Fault {
 }
 
 impl Fault {
+    /// The faults that apply to every cluster. [`Self::for_cluster`] adds those that depend on the cluster.
     pub const ALL: [Self; 28] = [
         Self::CrashBefore,
         Self::CrashAfter,
@@ -92,6 +95,12 @@ impl Fault {
         Self::RecordDeleted,
     ];
 
+    /// Returns the faults to inject into a cluster. A zone can fail only if the nodes are in several zones.
+    pub fn for_cluster(cluster: &SimCluster) -> Vec<Self> {
+        let zone = (cluster.zones().len() > 1).then_some(Self::ZoneLost);
+        Self::ALL.into_iter().chain(zone).collect()
+    }
+
     /// Describes the fault as a clause for a sentence of the form "If CLAUSE request 7".
     pub fn describe(self) -> &'static str {
         match self {
@@ -110,6 +119,7 @@ impl Fault {
             Self::AnotherDatabase => "a different database starts responding at",
             Self::MemberCrashes => "a member starts crash-looping at",
             Self::NodeLost => "a node becomes temporarily unreachable at",
+            Self::ZoneLost => "a whole zone becomes temporarily unreachable at",
             Self::StorageStalls => "volume provisioning stalls temporarily at",
             Self::DatabaseSilent => "the database temporarily stops responding at",
             Self::DatabaseRefuses => "the database temporarily returns errors, starting at",
@@ -132,6 +142,7 @@ impl Fault {
             self,
             Self::MemberCrashes
                 | Self::NodeLost
+                | Self::ZoneLost
                 | Self::PodDeleted
                 | Self::Scaled
                 | Self::Autoscaled

@@ -31,6 +31,10 @@ impl FaultInjection<'_> {
                 let nodes = cluster.keys_of(Kind::Node);
                 cluster.fail_node(&nodes[self.pick % nodes.len()].name, FAULT_DURATION);
             }
+            Fault::ZoneLost => {
+                let zones: Vec<String> = cluster.zones().into_keys().collect();
+                cluster.fail_zone(&zones[self.pick.checked_rem(zones.len())?], FAULT_DURATION);
+            }
             Fault::AnotherDatabase => self.reset_databases(cluster),
             Fault::MemberCrashes => {
                 cluster.crash(&self.pick_object(cluster, Kind::Pod)?, FAULT_DURATION)

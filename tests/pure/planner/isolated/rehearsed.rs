@@ -97,6 +97,7 @@ fn similar_crashes_share_one_line() {
     }
     crashes.push(crash("send REMOVE DATANODE 99".to_owned(), 3, 1, &["rule 6: it is lost"]));
     let forecast = RehearsalResult {
+        fault_kinds: Fault::ALL.len(),
         is_sample: false,
         duration: Duration::from_secs(60),
         total_timeout: Duration::from_secs(736 * 3600 + 300),

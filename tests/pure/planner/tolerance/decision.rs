@@ -6,7 +6,8 @@ use tsinfra::advice::tolerance::deployment::{Deployment, PeerLag, PlacedGroup, P
 
 /// Three members that vote and serve clients, and one group on `holders`. With `lag`, one replica acknowledges a write.
 fn deployment(holders: &[usize], lag: Option<PeerLag>) -> Deployment<'static> {
-    let member = |name| PlacedMember { name, is_up: true, serves_clients: true, ..PlacedMember::default() };
+    let member =
+        |name| PlacedMember { name, is_up: true, serves_clients: true, ..PlacedMember::default() };
     let pairs = holders.iter().flat_map(|one| holders.iter().map(move |other| (*one, *other)));
     let lag = lag.map(|lag| pairs.map(|pair| (pair, lag.clone())).collect());
     Deployment {
@@ -38,7 +39,11 @@ fn consensus_and_lag_decide_the_outcome() {
         (&[1, 2], Some(PeerLag::Lasting(1)), (yes, no)),
         (&[0, 1], Some(PeerLag::Unknown("no metrics".to_owned())), (yes, None)),
     ] {
-        assert_eq!(without_first(&deployment(holders, lag.clone())), expected, "{holders:?} {lag:?}");
+        assert_eq!(
+            without_first(&deployment(holders, lag.clone())),
+            expected,
+            "{holders:?} {lag:?}"
+        );
     }
 }
 
@@ -64,7 +69,8 @@ fn state_of_the_remaining_members_counts() {
     assert_eq!(changed(|it| it.members[1].is_read_only = true).0, Some(false));
     assert_eq!(changed(|it| it.members[1].may_lack_rows = true), (Some(true), None));
     assert_eq!(changed(|it| it.voters = vec![0]), (Some(false), Some(true)));
-    let one_endpoint = changed(|it| it.members[1..].iter_mut().for_each(|it| it.serves_clients = false));
+    let one_endpoint =
+        changed(|it| it.members[1..].iter_mut().for_each(|it| it.serves_clients = false));
     assert_eq!(one_endpoint, (Some(false), Some(false)));
     assert_eq!(changed(|it| it.doubt = Some("unread".to_owned())), (None, None));
 }

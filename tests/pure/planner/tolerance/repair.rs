@@ -13,7 +13,9 @@ fn moves(plan: &Plan) -> usize {
 /// The number of replicas that share a zone with an earlier replica of their group. Each of them has to move.
 fn surplus_replicas(seen: &StackSurvey) -> usize {
     let deployment = Deployment::observe(&seen.observed, database(seen)).unwrap();
-    let zones = |holders: &[usize]| BTreeSet::from_iter(holders.iter().map(|it| deployment.members[*it].zone)).len();
+    let zones = |holders: &[usize]| {
+        BTreeSet::from_iter(holders.iter().map(|it| deployment.members[*it].zone)).len()
+    };
     deployment.groups.iter().map(|group| group.holders.len() - zones(&group.holders)).sum()
 }
 
@@ -42,7 +44,11 @@ fn without_spread_colocation_is_only_reported() {
             let stack = with_members(engine, 5, "");
             let world = loaded(&stack, nodes, zones);
             let (plan, seen) = (plan(&world, &stack), surveyed(&world, &stack));
-            assert!(plan.is_empty() && plan.notes.iter().any(|it| it.contains(key)), "{:?}", plan.notes);
+            assert!(
+                plan.is_empty() && plan.notes.iter().any(|it| it.contains(key)),
+                "{:?}",
+                plan.notes
+            );
             let status = render::status::text(&seen.stack, &seen.desired, &seen.observed);
             assert!(render::text::unwrap_lines(&status).contains(key), "{status}");
             assert_eq!(advice(&seen, &world), None);

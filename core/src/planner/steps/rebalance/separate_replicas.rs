@@ -12,7 +12,9 @@ use db_engine::placement::separation_loss::FailureDomain;
 use crate::desired::DesiredCluster;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::locations::Locations;
-use crate::planner::facts::databases::regions::separation::{movable_replicas, place, required_domain};
+use crate::planner::facts::databases::regions::separation::{
+    movable_replicas, place, required_domain,
+};
 use crate::planner::facts::databases::regions::shares::PlannedMoves;
 use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE, layout};
 use crate::planner::facts::databases::replication::unrepaired;
@@ -58,8 +60,11 @@ pub fn plan_moves(
 /// Explains in sentences why this plan must not separate replicas.
 fn blocker(input: &PlanInput<'_>, plan: &PlanDraft, cluster: &DesiredCluster) -> Option<String> {
     let name = &cluster.database.cluster;
-    let (settings, topology) = (&input.stack.clusters.get(name)?.settings, input.observed.topology(name));
-    if let Err(why) = driver(cluster.database.engine).check_scale_out(ScaleOut::Migrate, settings, topology) {
+    let (settings, topology) =
+        (&input.stack.clusters.get(name)?.settings, input.observed.topology(name));
+    if let Err(why) =
+        driver(cluster.database.engine).check_scale_out(ScaleOut::Migrate, settings, topology)
+    {
         return Some(format!("tsinfra cannot move the replicas: {}.", why.reason));
     }
     let damaged = unrepaired(input.observed, &cluster.database);
@@ -82,7 +87,9 @@ pub fn report(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &DesiredClus
     let required = required_domain(input.stack, name);
     let is_planned = required.is_some()
         && input.observed.replica_maps.get(name).is_some_and(|it| it.available().is_some());
-    let Some(map) = movable_replicas(input.observed, cluster).filter(|_| !is_planned) else { return };
+    let Some(map) = movable_replicas(input.observed, cluster).filter(|_| !is_planned) else {
+        return;
+    };
     let layout = layout::build(input, map, &[], &Locations::new(input, name, cluster, map));
     let (domain, value) = match Separation::widest(&layout) {
         Separation::Zones if required != Some(FailureDomain::Host) => (FailureDomain::Zone, "zone"),
@@ -91,7 +98,8 @@ pub fn report(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &DesiredClus
     let repair = separate(&layout, domain);
     let groups = repair.groups.max(repair.without_room);
     let fix = match required {
-        Some(_) => "The query for the replicas' sizes failed, so this plan moves none. Plan again.".to_owned(),
+        Some(_) => "The query for the replicas' sizes failed, so this plan moves none. Plan again."
+            .to_owned(),
         None => format!("To keep replicas apart, set `spread = \"{value}\"`."),
     };
     if groups > 0 {
@@ -126,7 +134,12 @@ pub fn reason(regions: &RegionContext<'_>, moves: &PlannedMoves, index: usize) -
         Some((*others.find(|it| id(**it) == id(one.from))?, domain))
     });
     let neighbour = shared.map(|(other, domain)| {
-        format!("{} and {} hold replicas {}, and ", regions.name(one.from), regions.name(other), place(domain))
+        format!(
+            "{} and {} hold replicas {}, and ",
+            regions.name(one.from),
+            regions.name(other),
+            place(domain)
+        )
     });
     format!("{}the stack sets `spread`", neighbour.unwrap_or_default())
 }

@@ -10,10 +10,15 @@ use crate::observed::Observed;
 use crate::stack::{Spread, Stack};
 
 /// Returns a cluster's replica locations if tsinfra can move replicas, and some replicated group has a member to move to.
-pub fn movable_replicas<'a>(observed: &'a Observed, cluster: &DesiredCluster) -> Option<&'a ReplicaMap> {
+pub fn movable_replicas<'a>(
+    observed: &'a Observed,
+    cluster: &DesiredCluster,
+) -> Option<&'a ReplicaMap> {
     let map = observed.topology(&cluster.database.cluster)?.replicas.as_deref()?;
-    let targets = map.layout.members().iter().filter(|it| it.move_role == MoveRole::Balanced).count();
-    let has_choice = map.layout.groups().any(|it| (2..targets).contains(&map.layout.holders(it).len()));
+    let targets =
+        map.layout.members().iter().filter(|it| it.move_role == MoveRole::Balanced).count();
+    let has_choice =
+        map.layout.groups().any(|it| (2..targets).contains(&map.layout.holders(it).len()));
     (has_choice && driver(cluster.database.engine).info().can_move_groups).then_some(map)
 }
 

@@ -1,0 +1,103 @@
+//! Trials in three zones: a whole zone fails at each request of an operation, including the moves that separate replicas.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use tsinfra::k8s::object::LABEL_ZONE;
+use tsinfra::plan::PlanPurpose;
+use tsinfra::rehearsal::faults::fault::Fault;
+use tsinfra::rehearsal::matrix::{self, TrialOperation};
+use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
+use tsinfra::sandbox::{Prerequisites, Sandbox, SimCluster};
+use tsinfra::stack::Stack;
+
+use crate::simulated::block_on;
+
+const ENGINES: [(&str, &str); 3] = [
+    (
+        "iotdb",
+        "version = \"2.0.5\"\npool.config = { role = \"control\", nodes = 3, storage = { tier = \"disk\", size = \"5Gi\" } }",
+    ),
+    ("tdengine", "version = \"3.3.6.13\""),
+    ("kaiwudb", "version = \"3.2.1\""),
+];
+
+fn stack((engine, keys): (&str, &str), members: u32, cpus: u32) -> Stack {
+    let text = format!(
+        "[stack]\nname = \"plant\"\n[target]\nsandbox = true\n[storage.disk]\nkind = \"csi\"\n\
+         provisioner = \"sandbox.tsinfra.dev\"\nreclaim = \"delete\"\n[cluster.db]\nengine = \"{engine}\"\n\
+         spread = \"zone\"\n{keys}\n[cluster.db.pool.data]\nrole = \"mixed\"\nnodes = {members}\n\
+         storage = {{ tier = \"disk\", size = \"50Gi\" }}\nresources = {{ cpu = \"{cpus}\", memory = \"4Gi\" }}"
+    );
+    tsinfra::stack::read("plant", &text)
+        .unwrap_or_else(|wrong| panic!("{}", wrong.render(false, 100)))
+}
+
+/// Six nodes, two in each zone.
+fn three_zones() -> SimCluster {
+    let node = |at: u32| {
+        (format!("worker-{}", at + 1), [(LABEL_ZONE.to_owned(), format!("z{}", at % 3))].into())
+    };
+    let sandbox = Sandbox::in_memory();
+    sandbox.add_prerequisites(&Prerequisites {
+        nodes: (0..6).map(node).collect(),
+        ..Prerequisites::default()
+    });
+    sandbox.snapshot()
+}
+
+async fn operation(label: &str, base: &SimCluster, stack: Stack) -> TrialOperation {
+    let name = format!("{}: {label}", stack.clusters["db"].engine);
+    let operation =
+        TrialOperation::new(name, base.clone(), stack, PlanPurpose::Apply, Vec::new()).await;
+    assert_eq!(operation.baseline.violations, Vec::<String>::new(), "{}", operation.name);
+    operation
+}
+
+/// The moves that separate the replicas which a database has placed on five members.
+async fn separation(engine: (&str, &str)) -> TrialOperation {
+    let five = stack(engine, 5, 1);
+    let base = matrix::with_data(matrix::after_apply(&three_zones(), &five).await);
+    let operation = operation("separate", &base, five).await;
+    let mut actions = operation.baseline.actions.iter();
+    assert!(actions.any(|(_, it)| it.contains("MIGRATE REGION") || it.contains("REDISTRIBUTE")));
+    operation
+}
+
+/// Runs the trials whose fault passes `is_wanted`, and returns their number.
+fn assert_safe(operations: &[TrialOperation], is_wanted: impl Fn(Fault) -> bool) -> usize {
+    let mut cases = exhaustive_cases(operations);
+    cases.retain(|(_, faults)| faults.values().copied().all(&is_wanted));
+    let (tally, failures) = run_all(operations, &cases);
+    let failed: Vec<_> =
+        failures.iter().map(|it| (&it.operation, &it.faults, &it.report.violations)).collect();
+    assert!(failed.is_empty(), "{failed:#?}\n{}", failures[0].report.journal.join("\n"));
+    tally.trials
+}
+
+#[test]
+fn zone_failure_breaks_no_safety_rule() {
+    let mut operations = Vec::new();
+    for engine in ENGINES {
+        block_on(async {
+            let (empty, three) = (three_zones(), stack(engine, 3, 1));
+            let created = matrix::with_data(matrix::after_apply(&empty, &three).await);
+            let grown = matrix::after_apply(&created, &stack(engine, 4, 1)).await;
+            operations.extend([
+                operation("create", &empty, three.clone()).await,
+                operation("restart", &created, stack(engine, 3, 2)).await,
+                operation("scale out", &created, stack(engine, 4, 1)).await,
+                operation("scale in", &grown, three).await,
+            ]);
+        });
+    }
+    operations.extend(ENGINES[..2].iter().map(|engine| block_on(separation(*engine))));
+    let trials = assert_safe(&operations, |fault| fault == Fault::ZoneLost);
+    assert!(trials > 100, "{trials}");
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+fn separation_is_safe_under_every_fault() {
+    let operations: Vec<_> =
+        ENGINES[..2].iter().map(|engine| block_on(separation(*engine))).collect();
+    assert!(assert_safe(&operations, |_| true) > 100);
+}
