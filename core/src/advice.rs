@@ -98,7 +98,7 @@ fn next_for_problem(
     let problem = problems::first(survey, now);
     // An expired certificate explains an outage, and an expiring one matters more than a member that is starting.
     let is_minor =
-        problem.as_ref().is_none_or(|it| it.is_transient) || !observed.expired.is_empty();
+        problem.as_ref().is_none_or(|it| it.is_transient) || !survey.observed.expired.is_empty();
     if let Some(advice) = certificates::next(survey, invocation, now).filter(|_| is_minor) {
         return Some(advice);
     }

@@ -31,7 +31,7 @@ pub struct SeparationRepair {
 ///
 /// Time: linear in the replicas, plus `zones × log members` per move while members have space.
 pub fn separate(layout: &Layout, widest: FailureDomain) -> SeparationRepair {
-    let mut repair = Repair::new(layout);
+    let mut repair = SeparationDraft::new(layout);
     let (mut moves, mut groups, mut without_room) = (Vec::new(), 0, 0);
     let can_send = |it: &u32| {
         matches!(layout.member(*it).move_role, MoveRole::Balanced | MoveRole::SourceOnly)
@@ -68,7 +68,7 @@ pub fn separate(layout: &Layout, widest: FailureDomain) -> SeparationRepair {
     SeparationRepair { outcome: PlacementOutcome { moves, certificate }, groups, without_room }
 }
 
-struct Repair<'a> {
+struct SeparationDraft<'a> {
     draft: PlacementDraft<'a>,
     /// The members that accept replicas, by zone, each with its planned bytes and emptiest first.
     targets: BTreeMap<u32, BTreeSet<(u64, u32)>>,
@@ -77,7 +77,7 @@ struct Repair<'a> {
 /// The numbers of a group's other replicas in a member's zone and on its host.
 type Neighbours = (usize, usize);
 
-impl<'a> Repair<'a> {
+impl<'a> SeparationDraft<'a> {
     fn new(layout: &'a Layout) -> Self {
         let mut repair = Self { draft: PlacementDraft::new(layout), targets: BTreeMap::new() };
         layout.member_indexes().for_each(|member| repair.list(member));

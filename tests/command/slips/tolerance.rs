@@ -8,7 +8,7 @@ use super::{ENGINES, Project, iotdb, stack};
 fn without_predicts_and_gates() {
     for engine in ENGINES {
         let project = Project::applied(&(stack(engine, "retain") + "spread = \"zone\"\n"));
-        project.run("load", 0);
+        project.run("load --groups 4", 0);
         project.assert_prints("status --detailed-exitcode", 0, "Failure tolerance: any one zone");
         let one = project.json("status --without zone-a --detailed-exitcode", 0);
         let cluster = &one["clusters"]["db"];

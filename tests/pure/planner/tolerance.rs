@@ -18,7 +18,8 @@ use super::*;
 
 const IOTDB: &str = "engine = \"iotdb\"\nversion = \"2.0.5\"\n\
     pool.config = { role = \"control\", nodes = 3, storage = { tier = \"disk\", size = \"5Gi\" } }";
-const TDENGINE: &str = "engine = \"tdengine\"\nversion = \"3.3.6.13\"";
+const TDENGINE: &str =
+    "engine = \"tdengine\"\nversion = \"3.3.6.13\"\ntdengine.settings = { supportVnodes = \"64\" }";
 const KAIWUDB: &str = "engine = \"kaiwudb\"\nversion = \"3.2.1\"";
 
 fn with_members(engine: &str, members: u32, keys: &str) -> Stack {

@@ -17,7 +17,7 @@ use crate::planner::facts::databases::replication::unrepaired;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deployment<'a> {
     pub terms: &'static EngineTerms,
-    pub members: Vec<PlacedMember<'a>>,
+    pub members: Vec<DeployedMember<'a>>,
     /// The members of the metadata quorum. Empty for KaiwuDB, which keeps its metadata in ranges.
     pub voters: Vec<usize>,
     pub groups: Vec<PlacedGroup<'a>>,
@@ -28,7 +28,7 @@ pub struct Deployment<'a> {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PlacedMember<'a> {
+pub struct DeployedMember<'a> {
     /// The pod name.
     pub name: &'a str,
     pub node: Option<&'a str>,
@@ -84,11 +84,11 @@ impl<'a> Deployment<'a> {
             return None;
         }
         let damaged = unrepaired(observed, database);
-        let member = |name: &&'a str| PlacedMember {
+        let member = |name: &&'a str| DeployedMember {
             may_lack_rows: damaged.iter().any(|it| it == name),
-            ..placed_member(observed, topology, name, pods.get(name).copied())
+            ..deployed_member(observed, topology, name, pods.get(name).copied())
         };
-        let members: Vec<PlacedMember<'a>> = names.iter().map(member).collect();
+        let members: Vec<DeployedMember<'a>> = names.iter().map(member).collect();
         let indexes: BTreeMap<&str, usize> = names.into_iter().zip(0..).collect();
         let voters = topology.into_iter().flat_map(|it| it.voters.keys());
         let unsettled = topology.and_then(|it| it.out_of_sync.iter().chain(&it.leaderless).next());
@@ -135,12 +135,12 @@ fn placement<'a>(
     }
 }
 
-fn placed_member<'a>(
+fn deployed_member<'a>(
     observed: &'a Observed,
     topology: Option<&Topology>,
     name: &'a str,
     pod: Option<&'a LiveObject>,
-) -> PlacedMember<'a> {
+) -> DeployedMember<'a> {
     let node = pod.and_then(|pod| pod.as_pod().node_name());
     let live_node = node.and_then(|node| observed.node(node)).flatten();
     let is_node_ready =
@@ -148,7 +148,7 @@ fn placed_member<'a>(
     let listed = topology.and_then(|it| it.on_host(name));
     let is_reachable =
         topology.is_none_or(|it| listed.is_some_and(|(address, _)| !it.is_unreachable(address)));
-    PlacedMember {
+    DeployedMember {
         name,
         node,
         zone: live_node.and_then(|it| it.label(LABEL_ZONE)).filter(|zone| !zone.is_empty()),
@@ -159,7 +159,7 @@ fn placed_member<'a>(
     }
 }
 
-fn unknown_zone(observed: &Observed, members: &[PlacedMember<'_>]) -> Option<String> {
+fn unknown_zone(observed: &Observed, members: &[DeployedMember<'_>]) -> Option<String> {
     let node = members.iter().find(|it| it.is_up && it.zone.is_none())?.node.unwrap_or("?");
     Some(match observed.of_kind(Kind::Node).next() {
         Some(_) => format!("node {node} has no zone label"),

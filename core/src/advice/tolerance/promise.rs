@@ -39,10 +39,16 @@ pub(in crate::advice) fn next(
             advice(format!("{problem} Wait for replication to catch up, then check again."), "status STACK")
         } else if let Some(plan) = plan {
             advice(format!("{problem} The stack has pending changes, which may fix this."), command_for_plan(plan))
+        } else if deployment.is_colocated(&impact) {
+            let why = format!(
+                "{problem} Replicas or voters share a {domain}, and no apply can separate them now. Make sure that the \
+                 members run in at least three {domain}s, and check the plan's warnings:"
+            );
+            advice(why, "plan STACK")
         } else {
             let why = format!(
-                "{problem} No apply fixes this. Run members in at least three {domain}s, with three voters and \
-                 replicated data. To see what would fail, run:"
+                "{problem} The cluster has too few replicas, voters or members that serve clients. To see what would \
+                 fail, run:"
             );
             let without: String = critical.iter().take(1).map(|it| format!(" --without {}", quoted(it))).collect();
             advice(why, &format!("status STACK{without}"))

@@ -2,12 +2,16 @@
 
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
-use tsinfra::advice::tolerance::deployment::{Deployment, PeerLag, PlacedGroup, PlacedMember};
+use tsinfra::advice::tolerance::deployment::{DeployedMember, Deployment, PeerLag, PlacedGroup};
 
 /// Three members that vote and serve clients, and one group on `holders`. With `lag`, one replica acknowledges a write.
 fn deployment(holders: &[usize], lag: Option<PeerLag>) -> Deployment<'static> {
-    let member =
-        |name| PlacedMember { name, is_up: true, serves_clients: true, ..PlacedMember::default() };
+    let member = |name| DeployedMember {
+        name,
+        is_up: true,
+        serves_clients: true,
+        ..DeployedMember::default()
+    };
     let pairs = holders.iter().flat_map(|one| holders.iter().map(move |other| (*one, *other)));
     let lag = lag.map(|lag| pairs.map(|pair| (pair, lag.clone())).collect());
     Deployment {

@@ -25,7 +25,10 @@ pub fn needs_node_list(stack: &Stack, desired: &Desired, observed: &Observed) ->
                 live.is_rolling() && desired.pending_restarts(observed, key).is_empty()
             })
             || spread::report::needs_nodes(desired, observed)
-            || desired.clusters.values().any(|it| regions::separation::movable_replicas(observed, it).is_some())
+            || desired
+                .clusters
+                .values()
+                .any(|it| regions::separation::movable_replicas(observed, it).is_some())
             || !regions::clusters_needing_replica_map(stack, desired, observed).is_empty())
 }
 
