@@ -209,7 +209,7 @@ fn keys_are_found_by_description() {
         ("split", "scale_out"),
         ("heap", "resources"),
         ("zones", "spread"),
-        ("zone", "node_selector"),
+        ("pin", "node_selector"),
         ("password", "secret"),
         ("retention", "retentions"),
         ("memory limit", "resources"),

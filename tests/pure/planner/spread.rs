@@ -354,6 +354,11 @@ fn zonal_volumes_follow_within_their_zone() {
     let world = running(&nodes, &stack);
     drain(&world, &["b1"]);
     assert_eq!(nodes_of(&world, "data")[2..4], ["b2"; 2]);
+    // A restart would complete the deletion of a PVC, so it is not planned.
+    let doomed = Sandbox::from_snapshot(world.snapshot());
+    let claim = ObjectKey::namespaced(Kind::PersistentVolumeClaim, "plant", "data-db-data-0");
+    doomed.modify_cluster(|cluster| cluster.delete(&claim));
+    assert!(plan(&doomed, &stack).steps.is_empty());
     assert_eq!(restarts(&apply_all(&world, &stack)).len(), 1);
     assert_eq!(nodes_of(&world, "data"), nodes);
     assert_settled(&world, &stack);

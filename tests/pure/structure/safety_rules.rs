@@ -53,6 +53,8 @@ const RULES: &[Rule] = &[
         ("refusal `quorum`: database", &["regressions::down_member_blocks_restart_of_other_pool"]),
         ("refusal `quorum`: nodes", &["missing_volumes::unschedulable_node_blocks_restart",
             "lost::lost_node_blocks_restart"]),
+        ("refusal `quorum`: no node fits", &["spread::restart_is_refused_if_no_node_fits_pod_and_volume",
+            "spread::restart_is_refused_if_the_only_node_of_a_zone_is_cordoned"]),
         ("`Expect::Ready` is planned", &["isolated::members::restart_requires_ready_quorum_domain"]),
         ("`Expect::Ready` is checked", &["regressions::member_lost_after_planning_stops_restart"]),
         ("wait for voters", &["isolated::members::voters_are_awaited_despite_unreachable_database"]),

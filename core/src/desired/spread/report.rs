@@ -73,6 +73,7 @@ fn is_settled(
         both.is_some_and(|(wanted, live)| {
             live.is_fully_ready(pool.replicas().into()) && wanted.changed_fields(live).is_empty()
         }) && observed.pods_of(set).all(|(_, pod)| pod.is_serving())
+            && observed.claims_of(set).all(|(_, claim)| !claim.is_terminating())
     };
     let members: usize = cluster.pools.iter().map(|pool| pool.addresses.len()).sum();
     observed.topology(name).is_some_and(|topology| {
