@@ -305,6 +305,24 @@ fn restart_is_refused_if_the_only_node_of_a_zone_is_cordoned() {
 }
 
 #[test]
+fn restart_check_reads_the_patched_node_affinity() {
+    let patched = |spec: &str| {
+        stack(&text(ZONE, 3, &format!("[cluster.db.pool.data.pod.patch.spec]\n{spec}")))
+    };
+    let world = running(&UNEQUAL, &iotdb(ZONE, 3));
+    let without_c = patched(&format!(
+        "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms = \
+         [{{ matchExpressions = [{{ key = \"{LABEL_ZONE}\", operator = \"NotIn\", values = [\"c\"] }}] }}]"
+    ));
+    assert_refused(
+        &world,
+        &without_c,
+        Rule::Quorum,
+        "in zone c. No node there matches the pod's required node affinity",
+    );
+}
+
+#[test]
 fn without_spread_crowding_is_only_reported() {
     let stack = iotdb("", 3);
     let world = running(&["n1", "n2", "n3"], &stack);

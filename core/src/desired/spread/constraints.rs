@@ -49,8 +49,7 @@ pub(in crate::desired) fn add(
     if shares_nodes && constraints[0]["topologyKey"] == LABEL_HOSTNAME {
         constraints[0]["whenUnsatisfiable"] = json!(super::PREFERRED);
     }
-    let is_zone = |it: &Value| it["topologyKey"] == LABEL_ZONE;
-    if is_zone_required && !constraints.as_array().is_some_and(|all| all.iter().any(is_zone)) {
+    if is_zone_required {
         let mut constraint = term(LABEL_ZONE);
         constraint["maxSkew"] = json!(1);
         constraint["whenUnsatisfiable"] = json!("DoNotSchedule");
