@@ -92,6 +92,7 @@ fn run(arguments: &Arguments, screen: &Screen) -> Result<Exit, CommandError> {
         CliCommand::Restart(options) => commands::restart::run(options, target, screen),
         CliCommand::Stop(options) => commands::maintenance::stop(options, target, screen),
         CliCommand::Start(options) => commands::maintenance::start(options, target, screen),
+        CliCommand::Vacate(options) => commands::maintenance::vacate(options, target, screen),
         CliCommand::Repair(options) => commands::repair::run(options, target, screen),
         CliCommand::Replace(options) => commands::replace::run(options, target, screen),
         CliCommand::Rehearse(options) => commands::rehearse::run(options, target, screen),

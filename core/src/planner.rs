@@ -166,6 +166,8 @@ fn plan_repair(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
     state::note_unclean_stops(input, &mut inventory);
     let mut plan = draft.finish(input, inventory);
     state::note_temporary_settings(&plan.steps, &mut plan.inventory);
+    plan.is_state_outdated = state::note_recreated_claims(input, &mut plan.inventory);
+    state::note_deletions(&plan.steps, &mut plan.inventory);
     plan
 }
 

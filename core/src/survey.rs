@@ -65,6 +65,8 @@ pub enum PlanError {
     PartialDestroy(#[from] PartialDestroyError),
     #[error(transparent)]
     UnknownMember(#[from] MemberNameError),
+    #[error(transparent)]
+    UnknownNode(#[from] maintenance::NodeNameError),
 }
 
 /// The desired and observed state of a stack.
@@ -125,6 +127,7 @@ pub async fn observe_for_plan(
         more.logins = unverified_logins(&survey);
         are_bound = scope::needs_nodes(stack, observed);
         more.nodes = are_bound || capacity::needs_node_list(stack, desired, observed);
+        more.nodes |= stack.requested.vacated_node().is_some();
     }
     if more != ReadScope::default() {
         let seen = world.observe(&more).await?;

@@ -105,6 +105,9 @@ pub(super) enum CliCommand {
     /// Start stopped clusters, and wait until they serve
     #[command(after_help = maintenance::START_EXAMPLES)]
     Start(maintenance::StartOptions),
+    /// Move all members off a Kubernetes node, so that the node can be taken away
+    #[command(after_help = maintenance::VACATE_EXAMPLES)]
+    Vacate(maintenance::VacateOptions),
     /// Restore rows that an IoTDB replica is missing after an unclean stop
     #[command(after_help = repair::EXAMPLES)]
     Repair(repair::RepairOptions),
@@ -168,6 +171,7 @@ impl CliCommand {
             Self::Restart(options) => options.run.json,
             Self::Stop(options) => options.shared.run.json,
             Self::Start(options) => options.run.json,
+            Self::Vacate(options) => options.run.json,
             Self::Repair(options) => options.run.json,
             Self::Replace(options) => options.run.json,
             Self::Show(options) => options.json,

@@ -41,6 +41,9 @@ pub(super) fn failure(source: &StackSource, why: PlanError) -> CommandError {
         PlanError::PartialDestroy(not_whole) => {
             CommandError::without_help(source.invocation.expand_commands(&not_whole.to_string()))
         }
+        PlanError::UnknownNode(no_node) => {
+            CommandError::without_help(source.invocation.expand_commands(&no_node.to_string()))
+        }
         PlanError::UnknownMember(no_member) => {
             CommandError::without_help(source.invocation.expand_commands(&no_member.to_string()))
         }

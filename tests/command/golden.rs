@@ -20,6 +20,7 @@ const COMMANDS: &[&str] = &[
     "restart",
     "stop",
     "start",
+    "vacate",
     "repair",
     "replace",
     "rehearse",

@@ -19,7 +19,7 @@ use crate::sandbox::SandboxEnv;
 use crate::stage::{DriverBehavior, IN_USE, TestEnv};
 use crate::transcript::Transcript;
 use kaiwudb::nodes;
-use maintenance::stopping;
+use maintenance::{stopping, vacating};
 use storage::{exchanging, expanding, freeing, prepared, recycled, replaced, retaining, returning};
 use tdengine::dnodes;
 use two_volumes::apart;
@@ -58,8 +58,8 @@ macro_rules! journeys {
 }
 
 journeys!(
-    stopping, growing, expanding, apart, shrinking, exchanging, replaced, keeping, prepared,
-    recycled, returning, dnodes, nodes, freeing, refused, saved, killed, waiting, locked,
+    stopping, vacating, growing, expanding, apart, shrinking, exchanging, replaced, keeping,
+    prepared, recycled, returning, dnodes, nodes, freeing, refused, saved, killed, waiting, locked,
     corrected, moved, elastic, retaining,
 );
 

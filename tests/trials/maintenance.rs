@@ -1,11 +1,12 @@
 //! Trials of `stop`, `start` and `vacate` in which tsinfra is killed or loses a request.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::plan::PlanPurpose;
 use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::matrix::{self, TrialOperation};
 use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
-use tsinfra::sandbox::SimCluster;
+use tsinfra::sandbox::{Prerequisites, Sandbox, SimCluster};
 use tsinfra::stack::Stack;
 use tsinfra::survey::maintenance;
 
@@ -27,6 +28,17 @@ fn operation(name: String, base: &SimCluster, task: Stack) -> TrialOperation {
     operation
 }
 
+/// The KaiwuDB stack with a fourth member, and a free volume on a fifth node.
+fn with_spare_volume() -> String {
+    let volume = |n| {
+        format!("{{ node = \"worker-{n}\", path = \"/data/kaiwudb/0\", capacity = \"100Gi\" }},")
+    };
+    STACKS[2]
+        .1
+        .replace("\n]", &format!("\n{}\n{}\n]", volume(4), volume(5)))
+        .replace("nodes     = 3", "nodes = 4")
+}
+
 #[test]
 #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn maintenance_survives_faults() {
@@ -42,6 +54,22 @@ fn maintenance_survives_faults() {
             &stopped,
             maintenance::start(&stack, None).unwrap(),
         ));
+    }
+    for (name, text, pod) in [
+        ("csi", STACKS[0].1.to_owned(), "history-data-0"),
+        ("local", with_spare_volume(), "power-data-3"),
+    ] {
+        let stack = tsinfra::stack::read(name, &text).unwrap();
+        let spare = Sandbox::from_snapshot(matrix::initial_world(&stack));
+        let nodes = (1..=5).map(|n| (format!("worker-{n}"), Labels::new())).collect();
+        spare.add_prerequisites(&Prerequisites { nodes, ..Prerequisites::default() });
+        let mut world = block_on(matrix::after_apply(&spare.snapshot(), &stack));
+        let pod = world.get(&ObjectKey::namespaced(Kind::Pod, "tsdb", pod)).unwrap();
+        let node = pod["spec"]["nodeName"].as_str().unwrap().to_owned();
+        world.set_cordon(&node, true);
+        let task =
+            block_on(maintenance::vacate(&Sandbox::from_snapshot(world.clone()), &stack, &node));
+        operations.push(operation(format!("vacate {name}"), &world, task.unwrap()));
     }
     let mut injections = exhaustive_cases(&operations);
     injections.retain(|(_, faults)| faults.values().all(|fault| FAULTS.contains(fault)));

@@ -106,12 +106,14 @@ rules! {
     StaleClaim = "stale-claim",
     /// A stopped cluster cannot be changed, or a cluster cannot be stopped cleanly.
     Stopped = "stopped",
-    /// `tsinfra restart` does not run while the stack has unapplied changes.
+    /// `tsinfra restart`, `stop` or `vacate` cannot run until the stack is applied.
     Unapplied = "unapplied",
     /// A replica may be missing rows after an unclean stop.
     UncleanStop = "unclean-stop",
     /// The upgrade is not supported, causes downtime, or requires preparation.
     Upgrade = "upgrade",
+    /// `tsinfra vacate` cannot move a member off the node.
+    Vacate = "vacate",
     /// New members would stay `Pending`, because no suitable volume is available.
     Volumes = "volumes",
 }

@@ -74,18 +74,30 @@ pub fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     }
     // Regions move after all other changes to their cluster, except that a member is emptied before it is removed.
     for (cluster, evacuation) in clusters().zip(evacuations) {
-        if let Some(moves) = redistribute::steps(input, plan, cluster, evacuation) {
-            plan.steps.order_after(empty_members::removal_statements(plan, cluster.0), moves);
-        }
+        move_regions(input, plan, cluster, evacuation);
     }
     await_rebalance::steps(input, plan);
-    // The speed limit must be in effect for every move.
-    for cluster in clusters() {
-        let moves = plan.moves.get(cluster.0).cloned().unwrap_or_default();
-        let limit = limit_migration::steps(input, plan, cluster, &moves);
-        plan.steps.order_after(moves, limit);
-    }
+    clusters().for_each(|cluster| limit_moves(input, plan, cluster));
     clear_stalls(input, plan);
+}
+
+/// Plans a cluster's region moves. A member is emptied before it is removed.
+fn move_regions(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: NamedCluster<'_>,
+    evacuation: Option<EvacuationForecast>,
+) {
+    if let Some(moves) = redistribute::steps(input, plan, cluster, evacuation) {
+        plan.steps.order_after(empty_members::removal_statements(plan, cluster.0), moves);
+    }
+}
+
+/// Puts the migration speed limit in effect for every move of a cluster.
+fn limit_moves(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: NamedCluster<'_>) {
+    let moves = plan.moves.get(cluster.0).cloned().unwrap_or_default();
+    let limit = limit_migration::steps(input, plan, cluster, &moves);
+    plan.steps.order_after(moves, limit);
 }
 
 /// Clears stalled replication before all steps that wait for replicas to catch up, which would otherwise time out.

@@ -114,6 +114,33 @@ pub fn note_temporary_settings(steps: &BTreeMap<StepId, Step>, inventory: &mut I
     }
 }
 
+/// Lists the new PVCs that replace the ones that a killed `vacate` deleted. Returns true if there were any.
+pub fn note_recreated_claims(input: &PlanInput<'_>, inventory: &mut Inventory) -> bool {
+    let mut has_changed = false;
+    for (key, item) in inventory.items.iter_mut().filter(|(_, item)| item.is_deleting) {
+        if let Some(live) = input.observed.objects.get(key)
+            && key.kind == Kind::PersistentVolumeClaim
+            && live.uid() != item.uid
+            && live.label(LABEL_STACK) == Some(&input.stack.name)
+        {
+            item.update_from_live(live.uid(), live.is_terminating());
+            has_changed = true;
+        }
+    }
+    has_changed
+}
+
+/// Marks the listed objects that `steps` delete, so that a later plan does not report their deletion as drift.
+pub fn note_deletions(steps: &BTreeMap<StepId, Step>, inventory: &mut Inventory) {
+    for step in steps.values() {
+        if let Action::Delete { object, .. } = &step.action
+            && let Some(item) = inventory.items.get_mut(object)
+        {
+            item.is_deleting = true;
+        }
+    }
+}
+
 /// Returns the saved state, updated to match the live objects and without any planned change. Deleted objects are removed, and
 /// existing objects are listed by UID.
 pub fn refreshed(input: &PlanInput<'_>) -> Inventory {

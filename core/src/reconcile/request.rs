@@ -24,12 +24,14 @@ pub enum ReconcileOperation<'a> {
     Stop(Option<&'a str>),
     /// Starts the clusters at the given address, or all clusters if `None`.
     Start(Option<&'a str>),
+    /// Moves all members off the named Kubernetes node.
+    Vacate(&'a str),
 }
 
 impl ReconcileOperation<'_> {
     /// True if the operation is complete only when planning it again finds nothing to do.
     pub(super) fn is_maintenance(self) -> bool {
-        matches!(self, Self::Stop(_) | Self::Start(_))
+        matches!(self, Self::Stop(_) | Self::Start(_) | Self::Vacate(_))
     }
 }
 
@@ -66,6 +68,9 @@ impl ReconcileRequest<'_> {
             }
             ReconcileOperation::Replace(_) => (stack.clone(), all),
             ReconcileOperation::Stop(address) => (maintenance::stop(stack, address)?, all),
+            ReconcileOperation::Vacate(node) => {
+                (maintenance::vacate(world, stack, node).await?, all)
+            }
             ReconcileOperation::Start(address) => (maintenance::start(stack, address)?, all),
         };
         Ok(ResolvedRequest { original: self, stack, selection })

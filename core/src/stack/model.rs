@@ -100,6 +100,8 @@ pub enum Maintenance {
     Stop(BTreeSet<String>),
     /// `tsinfra start`, with the current names of the clusters.
     Start(BTreeSet<String>),
+    /// `tsinfra vacate`, with the name of the Node.
+    Vacate(String),
 }
 
 impl RequestedOperation {
@@ -109,6 +111,13 @@ impl RequestedOperation {
             Self::Restart { command, .. } | Self::Repair { command, .. } => Some(command),
             Self::Maintenance { command, .. } => Some(command),
             Self::Nothing | Self::Replace(_) | Self::FinishReplacement => None,
+        }
+    }
+
+    pub fn vacated_node(&self) -> Option<&str> {
+        match self {
+            Self::Maintenance { task: Maintenance::Vacate(node), .. } => Some(node),
+            _ => None,
         }
     }
 

@@ -83,6 +83,21 @@ impl SimCluster {
         has_ended
     }
 
+    /// Cordons or uncordons a node as `kubectl` does, with the taint that the node controller adds. Returns whether it exists.
+    pub fn set_cordon(&mut self, node: &str, is_cordoned: bool) -> bool {
+        const TAINT: &str = "node.kubernetes.io/unschedulable";
+        let key = ObjectKey::cluster_scoped(Kind::Node, node);
+        let Some(live) = self.get(&key) else { return false };
+        let mut taints = super::values::list(live, "/spec/taints").to_vec();
+        taints.retain(|taint| taint["key"] != TAINT);
+        taints.extend(
+            is_cordoned.then(|| serde_json::json!({ "key": TAINT, "effect": "NoSchedule" })),
+        );
+        let taints = Some(taints).filter(|it| !it.is_empty());
+        let patch = serde_json::json!({ "spec": { "unschedulable": is_cordoned.then_some(true), "taints": taints } });
+        self.edit_as("kubectl-cordon", &key, &patch).is_ok()
+    }
+
     /// Deletes an object as `kubectl delete` does. Returns whether it existed.
     pub fn delete_manually(&mut self, object: &ObjectKey) -> bool {
         let exists = self.get(object).is_some();

@@ -1,6 +1,6 @@
 //! `tsinfra stop`, `start` and `vacate`: planned maintenance of clusters and Kubernetes nodes.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
@@ -36,6 +36,34 @@ Examples:
 
 The cluster starts with the members and settings that it had when it was stopped. The command waits
 until every member serves. To apply changes in the stack, run `tsinfra apply` afterwards.";
+
+pub(crate) const VACATE_EXAMPLES: &str = "\
+Examples:
+  # Keep new pods off the node, then move the stack's members
+  kubectl cordon worker-2
+  tsinfra vacate stack.toml worker-2
+
+Members whose volumes can follow them restart on other nodes, one at a time. A member with local
+volumes on the node is drained, and then re-created on free volumes of another node. No volume is
+deleted. The command ends by listing what the stack still has on the node.
+
+tsinfra never modifies Nodes, so you must cordon the node first. If the command is interrupted, run
+it again.";
+
+/// Options of `vacate`.
+#[derive(Debug, Args)]
+pub(crate) struct VacateOptions {
+    /// Path to the stack file
+    #[arg(value_name = "STACK")]
+    stack: PathBuf,
+    /// Name of the Kubernetes node
+    #[arg(value_name = "NODE")]
+    node: String,
+    #[command(flatten)]
+    consent: ConsentOptions,
+    #[command(flatten)]
+    pub(crate) run: RunOptions,
+}
 
 /// Options of `start`, which `stop` also has.
 #[derive(Debug, Args)]
@@ -81,6 +109,20 @@ pub(crate) fn start(
     let StartOptions { stack, address, run } = options;
     let operation = ReconcileOperation::Start(address.as_deref());
     reconcile(Terminal::new(run, screen), (&stack.stack, target), &[], operation)
+}
+
+pub(crate) fn vacate(
+    options: &VacateOptions,
+    target: &TargetOptions,
+    screen: &Screen,
+) -> Result<Exit, CommandError> {
+    let VacateOptions { stack, node, consent, run } = options;
+    reconcile(
+        Terminal::new(run, screen),
+        (stack, target),
+        &consent.addresses,
+        ReconcileOperation::Vacate(node),
+    )
 }
 
 /// Shows each plan of an operation and applies it after approval. Members that stay down make the command fail.

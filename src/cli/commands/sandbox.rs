@@ -62,6 +62,16 @@ enum SandboxCommand {
         /// Node name, zone, pod name, or `cluster.NAME` [default: all failures]
         name: Option<String>,
     },
+    /// Mark a node as unschedulable
+    Cordon {
+        /// Node name
+        node: String,
+    },
+    /// Mark a node as schedulable again
+    Uncordon {
+        /// Node name
+        node: String,
+    },
     /// Delete a Kubernetes object
     Delete {
         /// Object address as shown in plans: `KIND/NAMESPACE/NAME` or `KIND/NAME`
@@ -120,6 +130,14 @@ pub(crate) fn run(
                     "Nothing has failed. To remove a lock, run `tsinfra unlock STACK`.".to_owned()
                 }
             }
+        }
+        SandboxCommand::Cordon { node } | SandboxCommand::Uncordon { node } => {
+            let is_cordoned = matches!(options.event, SandboxCommand::Cordon { .. });
+            let FaultTarget::Node(name) = victim(node)? else {
+                return Err(CommandError::without_help(format!("`{node}` is not a node")));
+            };
+            sandbox.modify_cluster(|cluster| cluster.set_cordon(&name, is_cordoned));
+            format!("{name} is {}.", if is_cordoned { "cordoned" } else { "schedulable" })
         }
         SandboxCommand::Delete { object } => {
             let key: Option<ObjectKey> = object.parse().ok();

@@ -1,6 +1,7 @@
 //! Tests of `stop`, `start` and `vacate`. Golden plans are in `maintenance/plans`.
 
 mod shutdown;
+mod vacate;
 
 use db_engine::replica_map::Load;
 use tsinfra::plan::rule::Rule;

@@ -3,6 +3,8 @@
 pub mod orphans;
 pub mod members;
 pub mod live_pools;
+pub mod residents;
+pub mod destinations;
 pub mod durations;
 pub mod retired_pools;
 pub mod seed;

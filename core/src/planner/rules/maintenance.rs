@@ -2,3 +2,5 @@
 
 pub mod shutdown;
 pub mod stopped_clusters;
+pub mod vacated;
+pub mod vacating;

@@ -23,12 +23,13 @@ use crate::sandbox::SimCluster;
 use tsinfra_core::inventory::Inventory;
 use tsinfra_core::k8s::object::{
     ANNOTATION_ONLINE_REVISIONS, ANNOTATION_PENDING_RESTART, Kind, LABEL_CLUSTER, LABEL_DOMAIN,
-    LABEL_STACK, LABEL_TIER, ObjectKey, annotation, at,
+    LABEL_FORCE_REMOVED, LABEL_STACK, LABEL_TIER, ObjectKey, annotation, at,
 };
 use tsinfra_core::lock::StackLock;
 
 use tsinfra_core::plan::actions::labels::Relabeling;
 use tsinfra_core::plan::step::Action;
+use tsinfra_core::planner::facts::membership::residents::VACATING;
 use tsinfra_core::stack::addresses::ResourceAddress;
 use tsinfra_core::stack::{Cluster as Declared, Reclaim, Stack};
 use tsinfra_core::survey::names::with_initial_names;
@@ -380,7 +381,10 @@ impl SafetyMonitor {
                 .any(|volume| text(volume, "/persistentVolumeClaim/claimName") == claim.name)
         });
         // A claim in use remains until its pod is deleted, and a force-removed member's pod is dead.
-        let is_live = |(_, pod): &(&ObjectKey, &Value)| !force_removed || is_ready(pod);
+        // A drained member's pod may still be ready, but the database no longer lists it.
+        let is_drained = force_removed && label(live, LABEL_FORCE_REMOVED) == VACATING;
+        let is_live =
+            |(_, pod): &(&ObjectKey, &Value)| !is_drained && (!force_removed || is_ready(pod));
         if let Some((pod, _)) = user.filter(is_live) {
             self.report(format!("rule 7: {claim} is deleted while {pod} uses it"));
         }

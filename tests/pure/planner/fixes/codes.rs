@@ -303,6 +303,15 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
             user.edit_stack("8Gi", "9Gi").expect_fix("run `tsinfra start STACK cluster.history` first");
             user.inject(|world, stack| drop(apply_all(world, &maintenance::start(stack, None).unwrap())))
         }
+        Rule::Vacate => {
+            let vacate = |user: &User| block_on(maintenance::vacate(&user.world, &stack(&user.text), "worker-1")).unwrap();
+            user.apply();
+            let refused = plan(&user.world, &vacate(user));
+            user.expect_fix_in(&refused, "run `tsinfra sandbox cordon worker-1`");
+            user.world.modify_cluster(|cluster| cluster.set_cordon("worker-1", true));
+            apply_all(&user.world, &vacate(user));
+            user
+        }
         Rule::Unapplied => {
             let restart = |user: &User| {
                 block_on(requested::restart(&user.world, &stack(&user.text), None)).unwrap().0

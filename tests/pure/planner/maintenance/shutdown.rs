@@ -164,6 +164,14 @@ fn other_clusters_can_change() {
         PlanRequest { stack: &changed, digest: "", purpose: PlanPurpose::Apply, consents: &[] };
     assert!(block_on(survey::plan_selection(&world, &request, &selection)).unwrap().is_empty());
     assert!(world.snapshot().keys_of(Kind::Pod).iter().all(|it| it.name.starts_with("history")));
+    let restart = |address| {
+        let (stack, selection) =
+            block_on(survey::requested::restart(&world, &both, Some(address))).unwrap();
+        let request = PlanRequest { stack: &stack, ..request.clone() };
+        block_on(survey::plan_selection(&world, &request, &selection)).unwrap()
+    };
+    assert_refused(&restart("cluster.events"), Rule::Stopped, "tsinfra start");
+    assert!(restart("cluster.history").refusals.iter().all(|it| it.rule != Rule::Stopped));
     let error = maintenance::stop(&both, Some("cluster.event")).unwrap_err().to_string();
     assert!(error.contains("did you mean cluster.events?"), "{error}");
     assert!(maintenance::stop(&both, Some("cluster.events.pool.data")).is_err());

@@ -31,7 +31,7 @@ use crate::planner::facts::databases::regions::moves::{
     schedule, schedule_sequentially, summarize_moves,
 };
 use crate::planner::facts::databases::regions::shares::{PlannedMoves, balance_goal};
-use crate::planner::facts::membership::retired_pools;
+use crate::planner::facts::membership::{residents, retired_pools};
 use crate::planner::facts::storage::expansion;
 use crate::planner::input::PlanInput;
 use crate::stack::Stack;
@@ -95,6 +95,7 @@ pub fn may_move(
     };
     cluster.pools.iter().any(is_resized)
         || retires_pool(name)
+        || stack.requested.vacated_node().is_some()
         || rebalances(name)
         || empties_members(name, cluster)
 }
@@ -131,7 +132,10 @@ fn membership_changes(
         };
         pools().any(|pool| ordinal_in_set(&pool.stateful_set).is_some())
     };
-    let is_surplus = |address: &String| !wanted.contains(address) && belongs_to_pool(address);
+    let moved = residents::next_move(input).map(|it| it.member.address);
+    let is_surplus = |address: &String| {
+        !wanted.contains(address) && belongs_to_pool(address) || moved == Some(address)
+    };
     let departing = (0..).zip(&replica_map.members).filter(|(_, address)| is_surplus(address));
     (joining, departing.map(|(index, _)| index).collect())
 }

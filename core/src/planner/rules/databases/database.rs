@@ -133,7 +133,8 @@ pub fn expected_topology(
 pub fn report_unreachable(input: &PlanInput<'_>, declared: &Cluster) -> Findings {
     let mut found = Findings::default();
     let spec = members::spec(input.stack, declared);
-    if spec.voters > 0 || !spec.databases.is_empty() {
+    let is_stopped = input.observed.shutdown(&input.stack.name, &declared.name).is_some();
+    if (spec.voters > 0 || !spec.databases.is_empty()) && !is_stopped {
         found.note(format!(
             "{} does not respond, so tsinfra cannot check its declared databases or its metadata quorum. The next plan \
              makes any changes that the databases or the quorum need.",

@@ -13,6 +13,7 @@ use crate::planner::facts::objects::parts;
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::rules::membership::restarts::is_template_revision;
+use crate::stack::RequestedOperation;
 use crate::stack::addresses::ResourceAddress;
 
 /// True if a StatefulSet differs from the stack in this field only because it is stopped.
@@ -51,9 +52,10 @@ pub fn hold_back(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
     let mut refusals = Vec::new();
     for (cluster, shutdown) in &stopped {
         let address = &cluster.address;
-        if changed.contains(address.name()) || has_other_pools(input, cluster) {
+        let is_requested = input.stack.requested != RequestedOperation::Nothing;
+        if is_requested || changed.contains(address.name()) || has_other_pools(input, cluster) {
             held.insert(address.name().to_owned());
-            refusals.push(refusal(address));
+            refusals.push(refusal(address, is_requested));
         } else {
             let state = describe(address, *shutdown);
             plan.notes.push(format!("{state} This plan neither checks nor changes its database."));
@@ -87,17 +89,24 @@ fn has_other_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
         .any(|(set, _)| input.model.pool(set).is_none() || input.desired.deferred.contains_key(set))
 }
 
-fn refusal(address: &ResourceAddress) -> Refusal {
+/// The refusal of an apply that changes a stopped cluster, or of a requested restart or replacement in that cluster.
+fn refusal(address: &ResourceAddress, is_requested: bool) -> Refusal {
+    let start = format!("run `tsinfra start STACK {address}` first");
+    let (reason, help) = match is_requested {
+        true => ("the cluster is stopped", start),
+        false => (
+            "the cluster is stopped, and the stack has changes for it. tsinfra can check and apply those changes only \
+             while the database runs",
+            format!(
+                "{start}, which starts the cluster as it was. To apply only the rest of the stack, add --exclude {address}"
+            ),
+        ),
+    };
     Refusal {
         address: address.to_string(),
         rule: Rule::Stopped,
-        reason: "the cluster is stopped, and the stack has changes for it. tsinfra can check and apply those changes \
-                 only while the database runs"
-            .to_owned(),
-        help: format!(
-            "run `tsinfra start STACK {address}` first, which starts the cluster as it was. To apply only the rest of the \
-             stack, add --exclude {address}"
-        ),
+        reason: reason.to_owned(),
+        help,
         consents: Vec::new(),
     }
 }

@@ -90,7 +90,7 @@ pub fn refuse_unsafe_restart(
     let mut down = quorum::not_ready(input, pool, live);
     if let Some(not_running) = quorum::not_running(desired, pool) {
         down.extend(not_running);
-    } else if !is_down_after_expiry(input, cluster) {
+    } else if !is_down_after_expiry(input, cluster) && live.stopped_replicas().is_none() {
         found.note(format!(
             "The database of cluster `{}` did not report which members are running. Each restart still waits until the \
              previous member is ready.",

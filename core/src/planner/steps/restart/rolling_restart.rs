@@ -215,7 +215,7 @@ fn wait_for_new_members(
 }
 
 /// Restarts all unresponsive pods at once. They are already down, and a restart may repair them.
-fn restart_broken(
+pub fn restart_broken(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     (cluster, pool): (&str, &DesiredPool),
@@ -262,7 +262,7 @@ fn wait_for_rejoin(
     [plan.add_step(name, Step::waiting(title, because, after, until, timeout))].into()
 }
 
-fn restart_step(
+pub fn restart_step(
     (cluster, pool): (&str, &DesiredPool),
     (key, pod): OldPod<'_>,
     (address, member): (String, &TopologyMember),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::desired::{DesiredCluster, DesiredPool, members};
 use crate::k8s::object::ANNOTATION_DATABASE;
 use crate::plan::identity::{self, ClaimOwners};
-use crate::plan::step::{Action, Step, StepName};
+use crate::plan::step::{Action, Step, StepId, StepName};
 use crate::planner::draft::{PlanDraft, join_id};
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::dead_member;
@@ -33,7 +33,13 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
                 .extend(claims);
         }
         for (pool, claims) in by_pool.into_values().filter(|(_, claims)| !claims.is_empty()) {
-            step(input, plan, (name, cluster, pool), claims);
+            step(
+                input,
+                plan,
+                (name, cluster, pool),
+                claims,
+                join_id(name, &pool.name).if_planned(),
+            );
         }
     }
 }
@@ -75,11 +81,13 @@ fn unidentified_claims(
     claims
 }
 
-fn step(
+/// Adds the step that annotates `claims` once the step `joined` has finished.
+pub fn step(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     (name, cluster, pool): (&str, &DesiredCluster, &DesiredPool),
     claims: ClaimOwners,
+    joined: StepId,
 ) {
     let display_name = input.stack.cluster_address(name);
     let display_name = display_name.name();
@@ -102,7 +110,6 @@ fn step(
     };
     let because =
         "the IDs identify the member that owns a PVC, even when the database does not respond";
-    let after = [join_id(name, &pool.name).if_planned()].into();
-    let step = Step::immediate(action, title, because, after, API_TIMEOUT_SECONDS);
+    let step = Step::immediate(action, title, because, [joined].into(), API_TIMEOUT_SECONDS);
     plan.add_step(StepName::Identify(&pool.stateful_set), step);
 }
