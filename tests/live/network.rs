@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::harness::small_stack;
 use crate::kubernetes::KubernetesEnv;
 use crate::process::pause;
-use crate::stage::TestEnv;
+use crate::stage::{self, Run, TestEnv};
 
 const KEYS: &str = r#"metrics = { discovery = "pod-monitor", labels = { release = "prometheus" } }
 network_policy.clients = [{ namespace = "ingest" }, { labels = {} }, { cidr = "192.0.2.0/24" }]
@@ -70,9 +70,14 @@ fn policy_and_monitor_converge_and_are_deleted() {
         );
         assert!(!text.contains("incoming"), "{text}");
     }
-    let deleted =
-        ["delete NetworkPolicy/policies/", "delete PodMonitor/policies/", "`deny` blocks incoming"];
-    run(&plain, &["apply", "--auto-approve"], 0, &deleted);
+    // The deletion uses the roles of the previous stack, as the manual instructs.
+    stage.write("stack.toml", &plain);
+    let mut apply = stage::program(stage.folder(), &["apply", "--auto-approve"]);
+    let applied = Run::from_output(apply.args(stage.target()).output().expect("tsinfra runs"));
+    assert_eq!(applied.code, Some(0), "{}", applied.text);
+    for words in ["delete NetworkPolicy/", "delete PodMonitor/", "`deny` blocks incoming"] {
+        assert!(applied.unwrapped().contains(words), "{words}: {}", applied.text);
+    }
     run(&plain, &["plan", "--detailed-exitcode"], 0, &[]);
     run(&plain, &["destroy", "--auto-approve"], 0, &[]);
 }
