@@ -1,6 +1,7 @@
 //! Lifecycle tests of a real IoTDB in real pods, with the real binary.
 
 mod client;
+mod login;
 mod plant;
 mod replication;
 mod rows;

@@ -97,7 +97,7 @@ fn promtool(folder: &Path, arguments: &[&str]) -> Run {
 }
 
 /// The metrics that a query names.
-fn metrics(query: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn metrics(query: &str) -> impl Iterator<Item = &str> {
     let before_selectors = query.rsplit("{tsinfra_dev_stack").skip(1);
     before_selectors.filter_map(|it| it.rsplit(|c: char| !c.is_alphanumeric() && c != '_').next())
 }

@@ -26,6 +26,7 @@ type machine struct {
 	ended chan struct{}
 	// process is the first one of the machine: with it all others die.
 	process *os.Process
+	proxy   *exec.Cmd
 }
 
 func (m *machine) address() string { return fmt.Sprintf("10.200.0.%d", 10+m.number) }
@@ -91,6 +92,7 @@ func (m *machine) powerOff() error {
 	if m.process == nil {
 		return nil
 	}
+	m.stopProxy()
 	_ = m.process.Kill()
 	<-m.ended
 	pullCable(m.name)

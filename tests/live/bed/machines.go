@@ -72,8 +72,8 @@ func (g *machines) isReady(ctx context.Context, name string) error {
 	return fmt.Errorf("node %s is not ready yet", name)
 }
 
-// obey carries out one line: `on NAME`, `off NAME` (all of it dies at once, its disk stays) or
-// `wipe NAME` (the disk of a machine that is off is emptied).
+// obey runs one command: `on NAME`, `off NAME` (all processes are killed, the disk stays), `proxy NAME` (starts kube-proxy) or
+// `wipe NAME` (empties the disk of a node that is off).
 func (g *machines) obey(ctx context.Context, line string) error {
 	verb, name, _ := strings.Cut(line, " ")
 	machine := g.all[name]
@@ -85,13 +85,15 @@ func (g *machines) obey(ctx context.Context, line string) error {
 		return g.on(ctx, name)
 	case "off":
 		return machine.powerOff()
+	case "proxy":
+		return machine.startProxy(g.plane)
 	case "wipe":
 		if !machine.hasEnded() {
 			return fmt.Errorf("%s runs", name)
 		}
 		return os.RemoveAll(machine.disk)
 	}
-	return fmt.Errorf("what is %q? on, off and wipe are known", verb)
+	return fmt.Errorf("unknown command %q: use on, off, proxy or wipe", verb)
 }
 
 func (g *machines) kill() {

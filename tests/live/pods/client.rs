@@ -11,23 +11,17 @@ use std::time::{Duration, Instant};
 
 use db_engine::engine::host;
 use db_engine::iotdb::rest::{NON_QUERY, QUERY, TABLE_NON_QUERY, TABLE_QUERY};
-use http_body_util::{BodyExt as _, Full};
-use hyper::Request;
-use hyper::body::Bytes;
-use hyper_util::rt::TokioIo;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::live::{LiveOptions, LiveWorld};
 use tsinfra::observed::{ListRequest, LiveObject, ReadScope};
 use tsinfra::world::World as _;
 
+use super::login::RestLogin;
 use super::rows::Replicas;
 use crate::bed::Bed;
 use crate::process::pause;
-
-/// After this timeout the client tries another member, so that one hung member does not block it.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The pause between writes, which leaves the database time for other work.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -43,11 +37,12 @@ pub(crate) struct Client {
     bed: Arc<Bed>,
     namespace: &'static str,
     kubeconfig: PathBuf,
+    pub(crate) login: RestLogin,
 }
 
 impl Client {
     pub(crate) fn new(bed: Arc<Bed>, namespace: &'static str) -> Self {
-        Self { kubeconfig: bed.kubeconfig.clone(), bed, namespace }
+        Self { kubeconfig: bed.kubeconfig.clone(), bed, namespace, login: RestLogin::plain("root") }
     }
 
     /// Lists the objects of a kind in the client's namespace.
@@ -110,8 +105,11 @@ impl Client {
                 .text("/status/podIP")
                 .and_then(|it| it.parse().ok())
                 .ok_or("a pod has no address")?;
-            let rows =
-                runtime().block_on(send(SocketAddr::new(address, 18080), "/replicas", ""))?;
+            let rows = runtime().block_on(self.login.send(
+                SocketAddr::new(address, 18080),
+                "/replicas",
+                "",
+            ))?;
             files.insert(key.name, rows);
         }
         let mut replicas = Replicas::new();
@@ -134,8 +132,10 @@ impl Client {
                     "INSERT INTO root.plant0.d0(time, burst) VALUES({}, 1)",
                     BURST_FROM + written
                 );
-                let response =
-                    send(endpoints[attempt % endpoints.len()], NON_QUERY, &statement).await;
+                let response = self
+                    .login
+                    .send(endpoints[attempt % endpoints.len()], NON_QUERY, &statement)
+                    .await;
                 written += u64::from(response.is_ok_and(|response| response["code"] == 200));
                 if written == rows {
                     return Ok(());
@@ -190,7 +190,7 @@ impl Client {
         runtime().block_on(async {
             let mut why = "no member serves".to_owned();
             for endpoint in self.endpoints().await? {
-                match send(endpoint, path, statement).await {
+                match self.login.send(endpoint, path, statement).await {
                     Ok(response) if is_good(&response) => return Ok(response),
                     Ok(response) => why = response.to_string(),
                     Err(error) => why = error,
@@ -203,32 +203,6 @@ impl Client {
 
 fn runtime() -> Runtime {
     Builder::new_current_thread().enable_all().build().expect("a runtime")
-}
-
-async fn send(endpoint: SocketAddr, path: &str, statement: &str) -> Result<Value, String> {
-    let exchange = async {
-        let stream =
-            tokio::net::TcpStream::connect(endpoint).await.map_err(|why| why.to_string())?;
-        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (mut sender, connection) = handshake.map_err(|why| why.to_string())?;
-        tokio::spawn(connection);
-        // The table model's endpoints require a database, but a statement may name a different one.
-        let body = json!({ "sql": statement, "database": "information_schema" });
-        let request = Request::post(path)
-            .header("host", endpoint.to_string())
-            .header("content-type", "application/json")
-            .header("authorization", "Basic cm9vdDpyb290")
-            .body(Full::new(Bytes::from(body.to_string())))
-            .map_err(|why| why.to_string())?;
-        let response = sender.send_request(request).await.map_err(|why| why.to_string())?;
-        let body = response.into_body().collect().await.map_err(|why| why.to_string())?;
-        serde_json::from_slice(&body.to_bytes()).map_err(|why| why.to_string())
-    };
-    match tokio::time::timeout(REQUEST_TIMEOUT, exchange).await {
-        Ok(Ok(response)) => Ok(response),
-        Ok(Err(why)) => Err(format!("{endpoint}: {why}")),
-        Err(_) => Err(format!("{endpoint}: no answer in {REQUEST_TIMEOUT:?}")),
-    }
 }
 
 #[derive(Clone, Debug)]
@@ -333,7 +307,7 @@ async fn write(
             format!("INSERT INTO root.plant{database}.d{device}(time, n) VALUES({row}, {row})");
         let at = row % endpoints.len().max(1);
         let response = match endpoints.get(at) {
-            Some(endpoint) => send(*endpoint, NON_QUERY, &statement).await,
+            Some(endpoint) => client.login.send(*endpoint, NON_QUERY, &statement).await,
             None => Err("no member serves".to_owned()),
         };
         let is_done = response.as_ref().is_ok_and(|response| response["code"] == 200);

@@ -2,6 +2,7 @@
 //! continuously.
 
 mod fixes;
+mod zones;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
