@@ -50,7 +50,7 @@ pub use basis::{Connection, MembershipSnapshot, PlanBasis};
 /// A plan with a different major version is refused. Unknown fields from a later minor version are ignored, so such fields must
 /// be for display only. [`Step`], [`PlanBasis`] and the types in them are the exception: an unknown field, action, precondition
 /// or wait rejects the whole file, so that no step runs partly understood and no check is skipped.
-pub const PLAN_FORMAT: Format = Format { major: 1, minor: 15 };
+pub const PLAN_FORMAT: Format = Format { major: 1, minor: 16 };
 
 /// A complete description of an apply, computed in advance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -18,7 +18,7 @@ use crate::plan::{Change, ChangeOperation, FieldChange, Plan};
 use crate::stack::ResourceMove;
 
 /// The version of the JSON output. A minor version only adds fields, and a major version may change them.
-pub const FORMAT_VERSION: &str = "1.13";
+pub const FORMAT_VERSION: &str = "1.14";
 
 /// Converts a plan to JSON. Values that look like secrets are redacted.
 pub fn plan(plan: &Plan) -> Value {
