@@ -46,7 +46,8 @@ pub(crate) fn text(options: &Options, engine: &EngineOptions, name: &str, extra:
 }
 
 fn override_cluster(cluster: &mut Table, engine: &EngineOptions) {
-    // The database has the vendor's default password, so it must not be reachable from outside.
+    // The test's client uses the vendor's default password, so the database must not be reachable from outside.
+    cluster.remove("credentials");
     cluster.remove("expose");
     cluster.insert("protect".into(), false.into());
     if let Some(version) = &engine.version {

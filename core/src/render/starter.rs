@@ -111,6 +111,7 @@ fn unformatted_text(starter: &StarterOptions) -> String {
     if !is_throwaway {
         text.push_str("protect = true    # `destroy` requires --consent cluster.db\n");
     }
+    text.push_str(&security(*engine));
     for (tier, size) in tiers {
         let (role, memory, note) = match tier {
             "meta" => ("control", "2Gi", "stores metadata; use an odd number of members"),
@@ -125,6 +126,20 @@ fn unformatted_text(starter: &StarterOptions) -> String {
         ));
     }
     text
+}
+
+/// Returns the cluster keys that protect a database from its first start. KaiwuDB uses certificates without any key.
+fn security(engine: EngineKind) -> String {
+    let password = "credentials = { secret = \"db-root\", generate = true }    # a random password for `root`\n";
+    let keys = match engine {
+        EngineKind::Iotdb => {
+            format!("{password}tls = {{ generate = true }}    # encrypts client connections\n")
+        }
+        EngineKind::Tdengine => password.to_owned(),
+        EngineKind::Kaiwudb(_) => String::new(),
+    };
+    keys + "network_policy = { clients = [{ labels = {} }] }    # admits clients only from this namespace\n\
+        # To survive the loss of a zone, set `spread = \"zone\"` before the first apply.\n"
 }
 
 /// Returns the `[storage.TIER]` TOML table for one tier, with enough volumes for the pool that uses the tier.
