@@ -103,7 +103,8 @@ fn real_database_survives_a_zone_outage() {
     plant.wait_for_writes("writes continue without zone-a");
     let acknowledged = plant.written();
     let found = plant.eventually("no query succeeds", || plant.client.rows());
-    let missing = &(0..acknowledged).collect() - &found;
+    let missing: std::collections::BTreeSet<u64> =
+        (0..acknowledged).filter(|row| !found.contains(row)).collect();
     plant.log_step(&format!(
         "{acknowledged} rows acknowledged, {} missing without zone-a",
         missing.len()
