@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 use crate::k8s::fields;
 use crate::k8s::object::{FIELD_MANAGER, Kind, LABEL_MANAGED_BY, LABEL_STACK, ObjectKey};
-use crate::names::NameIndex;
+use crate::names::{self, NameIndex};
 use crate::sealed::{self, Format, SealError};
 use crate::stack::addresses::RenameMap;
 
@@ -178,9 +178,15 @@ impl Inventory {
         }
     }
 
-    /// Returns the format version for a document that embeds the state: `usual`, or a newer one if pools have custom names.
+    /// Returns the format version for a document that embeds the state: `usual`, or one that older releases reject.
+    /// Those releases would ignore custom names, delete a generated password as undeclared, and leave log volumes behind.
     pub fn required_format(&self, usual: Format) -> Format {
-        if self.pools.is_conventional() { usual } else { sealed::CUSTOM_NAMES_FORMAT }
+        let is_new = |key: &ObjectKey| {
+            key.kind == Kind::Secret && !names::is_certificates_name(&key.name)
+                || self.pools.is_log_claim(key)
+        };
+        let is_usual = self.pools.is_conventional() && !self.items.keys().any(is_new);
+        if is_usual { usual } else { sealed::GUARDED_FORMAT }
     }
 
     pub fn key(namespace: &str, stack: &str) -> ObjectKey {

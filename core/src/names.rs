@@ -87,6 +87,10 @@ pub fn volume_name(stack: &str, tier: &str, node: &str, hash: &str) -> String {
     format!("{stack}-{tier}-{node}-{hash}")
 }
 
+pub fn is_certificates_name(secret: &str) -> bool {
+    secret.ends_with("-certificates")
+}
+
 pub fn budget_name(cluster: &str, domain: &str) -> String {
     format!("{cluster}-{domain}")
 }

@@ -28,9 +28,9 @@ pub struct Format {
     pub minor: u32,
 }
 
-/// The format version of a state or saved plan in which a pool has custom object names. It has its own major version, because an
-/// older tsinfra would drop the names and lose track of the pool's data. Version 2.0 is the placeholder for a compressed state.
-pub const CUSTOM_NAMES_FORMAT: Format = Format { major: 2, minor: 1 };
+/// The format of a state or plan that 0.1.1 and earlier would misread, and must therefore reject. Version 2.0 is the placeholder
+/// for a compressed state.
+pub const GUARDED_FORMAT: Format = Format { major: 2, minor: 1 };
 
 impl Format {
     /// Parses a string such as `"1.0"`, or a bare number such as `1`, which the earliest files used.
@@ -108,7 +108,7 @@ pub fn open(bytes: &[u8], supported: Format) -> Result<VerifiedDocument, SealErr
     let value: Value =
         serde_json::from_slice(bytes).map_err(|error| SealError::InvalidJson(error.to_string()))?;
     let format = value.get(FORMAT).and_then(Format::from_json).ok_or(SealError::Unversioned)?;
-    if format.major != supported.major && format != CUSTOM_NAMES_FORMAT {
+    if format.major != supported.major && format != GUARDED_FORMAT {
         return Err(SealError::UnsupportedFormat(format));
     }
     let has_digest = match value.get(DIGEST) {

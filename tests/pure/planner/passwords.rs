@@ -168,3 +168,20 @@ fn generated_secret_belongs_to_one_cluster() {
         errors(&one.replace("db-root", "db-certificates")).contains("reserved for certificates")
     );
 }
+
+#[test]
+fn older_releases_reject_a_state_with_a_generated_password_or_a_log_volume() {
+    let major = |text: &str| {
+        let world = sandbox();
+        apply_all(&world, &stack(text));
+        let inventory = plan(&world, &stack(text)).inventory;
+        inventory.required_format(tsinfra::inventory::INVENTORY_FORMAT).major
+    };
+    let plain = text(ENGINES[1], "delete", "");
+    assert_eq!(major(&plain), 1);
+    assert_eq!(major(&text(ENGINES[1], "delete", GENERATE)), 2);
+    assert_eq!(
+        major(&plain.replace("\"5Gi\"", "\"5Gi\", logs = { tier = \"disk\", size = \"1Gi\" }")),
+        2
+    );
+}
