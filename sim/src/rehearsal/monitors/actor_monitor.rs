@@ -50,7 +50,19 @@ pub(crate) struct RequestContext<'a> {
 impl ActorMonitor {
     pub(crate) fn start_plan(&mut self, plan: &Arc<Plan>) {
         let known = plan.basis.databases.iter().map(|(name, it)| (name, &it.cluster_id));
-        let known = known.chain(&plan.basis.ids);
+        // A cluster whose PVCs were deleted bootstraps again, so its ID in the state no longer applies.
+        let names = &plan.inventory.pools;
+        let has_claims = |cluster: &str| {
+            let claims =
+                plan.basis.objects.keys().filter(|key| key.kind == Kind::PersistentVolumeClaim);
+            let mut sets = claims.filter_map(|claim| names.set_of_claim(claim));
+            sets.any(|set| names.possible_clusters(&set).any(|name| name == cluster))
+        };
+        let applies = |cluster: &str| {
+            let entry = plan.inventory.clusters.get(cluster);
+            entry.is_some_and(|it| !it.cluster_id.is_empty()) || has_claims(cluster)
+        };
+        let known = known.chain(plan.basis.ids.iter().filter(|(name, _)| applies(name)));
         self.cluster_ids.extend(known.map(|(name, id)| (name.clone(), id.clone())));
         // Only rolling restarts expect a Ready pod; simultaneous restarts and restarts of broken pods do not.
         let rolling_restarts = plan.steps.values().filter_map(|step| {
