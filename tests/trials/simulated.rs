@@ -56,33 +56,40 @@ fn local(changes: &[(&str, &str)]) -> String {
 /// Returns the operations of every example stack, computed once.
 pub(crate) fn all() -> &'static [TrialOperation] {
     static ALL: OnceLock<Vec<TrialOperation>> = OnceLock::new();
-    ALL.get_or_init(|| {
-        let stack_operations = |(name, text): (&str, &str)| {
-            let stack = tsinfra::stack::read(name, text);
-            let stack = stack.unwrap_or_else(|wrong| panic!("{}", wrong.render(false, 100)));
-            block_on(operations(name, &stack))
-        };
-        let local = local(&[("kind = \"local\"", "kind = \"local\"\nprepare = \"create\"")]);
-        // Prepared directories differ from other directories only while they are created.
-        let adds_members = |operation: &TrialOperation| {
-            [": create", ": scale out"].iter().any(|end| operation.name.ends_with(end))
-        };
-        let prepared =
-            stack_operations(("iotdb-local, prepared", &local)).into_iter().filter(adds_members);
-        // A second volume per member matters only when members are added, removed or replaced.
-        let with_two_volumes = stack_operations(NVME).into_iter().filter(|operation| {
-            let ends = [": create", ": scale out", ": scale in", ": replace"];
-            ends.iter().any(|end| operation.name.ends_with(end))
-        });
-        let all = STACKS.into_iter().flat_map(stack_operations).chain(prepared).chain([recycled()]);
-        all.chain(with_two_volumes).collect()
-    })
+    ALL.get_or_init(|| operations_without(&[]))
+}
+
+/// Returns the operations of every example stack, after these keys are removed from its clusters.
+fn operations_without(keys: &[&str]) -> Vec<TrialOperation> {
+    let stack_operations = |(name, text): (&str, &str)| {
+        let mut file: toml::Table = text.parse().unwrap();
+        for (_, cluster) in file["cluster"].as_table_mut().unwrap().iter_mut() {
+            cluster.as_table_mut().unwrap().retain(|key, _| !keys.contains(&key));
+        }
+        let stack = tsinfra::stack::read(name, &file.to_string());
+        let stack = stack.unwrap_or_else(|wrong| panic!("{}", wrong.render(false, 100)));
+        block_on(operations(name, &stack))
+    };
+    let local = local(&[("kind = \"local\"", "kind = \"local\"\nprepare = \"create\"")]);
+    // Prepared directories differ from other directories only while they are created.
+    let adds_members = |operation: &TrialOperation| {
+        [": create", ": scale out"].iter().any(|end| operation.name.ends_with(end))
+    };
+    let prepared =
+        stack_operations(("iotdb-local, prepared", &local)).into_iter().filter(adds_members);
+    // A second volume per member matters only when members are added, removed or replaced.
+    let with_two_volumes = stack_operations(NVME).into_iter().filter(|operation| {
+        let ends = [": create", ": scale out", ": scale in", ": replace"];
+        ends.iter().any(|end| operation.name.ends_with(end))
+    });
+    let all = STACKS.into_iter().flat_map(stack_operations).chain(prepared).chain([recycled()]);
+    all.chain(with_two_volumes).collect()
 }
 
 /// Returns the creation of a cluster that wipes and reuses the directories of a destroyed cluster.
 fn recycled() -> TrialOperation {
     let scrubs = ("kind = \"local\"", "kind = \"local\"\nrecycle = \"scrub\"");
-    let text = local(&[scrubs, ("protect = true", "")]);
+    let text = local(&[scrubs, ("protect     = true", "")]);
     let stack = tsinfra::stack::read("iotdb-local", &text).unwrap();
     block_on(async {
         let created = matrix::after_apply(&matrix::initial_world(&stack), &stack).await;
@@ -221,8 +228,10 @@ fn seeded_regressions_stay_fixed() {
     let ended = [Scaled, SetOrphaned]
         .into_iter()
         .flat_map(|fault| (1..=7).map(move |effect| ("tdengine: scale in", vec![(effect, fault)])));
+    // The faults are at numbered effects, and these keys add effects.
+    let all = operations_without(&["credentials", "tls", "network_policy", "spread", "metrics"]);
     for (name, faults) in regressions.into_iter().chain(ended) {
-        let operation = all().iter().find(|operation| operation.name == name).unwrap();
+        let operation = all.iter().find(|operation| operation.name == name).unwrap();
         let report = block_on(operation.run_with_faults(faults.into_iter().collect()));
         assert_eq!(
             report.violations,

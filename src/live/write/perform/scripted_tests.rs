@@ -23,7 +23,10 @@ fn live(value: &str) -> Value {
             "name": "x", "namespace": "tsdb", "uid": "u", "resourceVersion": "7",
             "labels": { LABEL_STACK: "plant" },
             "managedFields": [
-                { "manager": "tsinfra", "operation": "Apply", "fieldsV1": { "f:data": { "f:a": {} } } },
+                { "manager": "tsinfra", "operation": "Apply", "fieldsV1": {
+                    "f:metadata": { "f:labels": { "f:tsinfra.dev/stack": {} } },
+                    "f:data": { "f:a": {} },
+                } },
             ],
         },
         "data": { "a": value },

@@ -128,7 +128,9 @@ impl Case {
 #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn colocation_never_increases_without_consent() {
     let seen = RefCell::new(BTreeMap::<(Change, bool), usize>::new());
-    let result = TestRunner::new(config(64)).run(&cases(), |case| {
+    // A sample would not reach every kind of change.
+    let all_cases = config(64 * crate::config::sample_stride() as u32);
+    let result = TestRunner::new(all_cases).run(&cases(), |case| {
         let needed_consent = case.check()?;
         *seen.borrow_mut().entry((case.change, needed_consent)).or_default() += 1;
         Ok(())
