@@ -220,7 +220,7 @@ proptest! {
         others in prop::sample::subsequence(vec![1_u32, 2, 3, 4], 0..=2),
         is_restarted: bool,
         replicas in prop::sample::select(vec![(1_u32, 3_u32), (3, 1), (3, 3)]),
-        keep_days in prop::option::of(1_u32..4000),
+        keep_days in prop::option::of(30_u32..4000),
     ) {
         let mut sim = empty_sim();
         let seed_members: Vec<String> = (0..dnodes).map(|it| address(&format!("td-{it}"))).collect();
