@@ -127,12 +127,12 @@ fn user_secret_is_validated_and_its_renewal_restarts_members() {
 #[test]
 #[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
 fn first_apply_sets_a_generated_password_over_tls() {
-    let stage = KubernetesEnv::enter("secured");
+    let stage = KubernetesEnv::enter("encrypted");
     let keys = "tls = { generate = true }\ncredentials = { secret = \"root\", generate = true }";
-    write(&stage, "secured", keys);
+    write(&stage, "encrypted", keys);
     let created = run(&stage, &["apply", "--auto-approve", "-vvv"], 0);
     assert!(created.contains("POST https://db-data-") && !created.contains("POST http://db-data-"));
-    let sent = stage.twin().changes("secured", "db");
+    let sent = stage.twin().changes("encrypted", "db");
     assert!(sent.keys().any(|statement| statement.starts_with("ALTER USER")));
     run(&stage, &["plan", "--detailed-exitcode"], 0);
     run(&stage, &["destroy", "--auto-approve"], 0);

@@ -56,7 +56,7 @@ fn without_target(text: &str, target: &str) -> String {
             [("Note: ", "      "), ("Warning: ", "      "), ("      help: ", "            ")];
         let Some((first, rest)) = prefixes.into_iter().find(|(first, _)| line.starts_with(first))
         else {
-            let _ = writeln!(shown, "{line}");
+            let _ = writeln!(shown, "{}", line.strip_suffix(&format!(" {target}")).unwrap_or(line));
             continue;
         };
         let mut paragraph = vec![line];

@@ -242,6 +242,24 @@ fn seeded_regressions_stay_fixed() {
     }
 }
 
+/// The members of a new pool share a zone if another zone is down while they start. Their volumes keep them there, so the plan
+/// that drains the old pool needs two consents.
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
+fn pool_migration_recovers_from_a_lost_zone() {
+    use Fault::*;
+    for (name, faults) in [
+        ("iotdb-cloud: exchange", vec![(0, ZoneLost)]),
+        ("iotdb-cloud: exchange", vec![(4, NodeLost)]),
+        ("iotdb-cloud: create", vec![(16, NodeLost), (32, Autoscaled)]),
+    ] {
+        let operation = all().iter().find(|operation| operation.name == name).unwrap();
+        let report = block_on(operation.run_with_faults(faults.into_iter().collect()));
+        let journal = report.journal.join("\n");
+        assert_eq!(report.violations, Vec::<String>::new(), "{name}:\n{journal}");
+    }
+}
+
 /// A paused process or a delayed request must not wipe directories that members have started to use. This would happen if wipe
 /// Jobs were not created suspended.
 #[test]

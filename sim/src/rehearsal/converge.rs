@@ -85,8 +85,8 @@ async fn follow_fixes(
         let mut refused = None;
         match next {
             Fix::Unavailable => return ControlFlow::Break(()),
-            Fix::Consent(consent) => {
-                consents.push(consent);
+            Fix::Consent(more) => {
+                consents.extend(more);
                 scene.monitor.borrow_mut().allow_colocation(consents);
             }
             Fix::Edit(stack) => edited = Some(stack),

@@ -19,7 +19,7 @@ use tsinfra_core::stack::{LocalVolume, Stack, TierKind};
 /// The action that a simulated user takes to resolve a refused plan.
 #[derive(Clone, Debug)]
 pub(super) enum Fix {
-    Consent(String),
+    Consent(Vec<String>),
     /// Runs `tsinfra repair`.
     Repair,
     /// Runs `tsinfra apply --target`.
@@ -68,7 +68,7 @@ impl Fix {
             return Some(Self::ApplyFirst(stack));
         }
         match rule {
-            Rule::Conflict => Some(Self::Consent(address.clone())),
+            Rule::Conflict => Some(Self::Consent(vec![address.clone()])),
             Rule::UncleanStop if help.contains("tsinfra repair") => Some(Self::Repair),
             Rule::Foreign if help.contains("delete that object") => {
                 address.parse().ok().map(Self::Delete)
@@ -85,7 +85,9 @@ impl Fix {
                     claim,
                 )))
             }
-            Rule::Placement | Rule::Stopped => refusal.consents.first().cloned().map(Self::Consent),
+            Rule::Placement | Rule::Stopped => {
+                Some(refusal.consents.clone()).filter(|it| !it.is_empty()).map(Self::Consent)
+            }
             _ => None,
         }
     }
