@@ -14,6 +14,7 @@ pub mod replica_map;
 pub mod topology;
 pub mod replication;
 pub mod database_change;
+pub mod backup;
 pub mod engine;
 pub mod removal;
 pub mod rows;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::backup::Backups;
 use crate::cluster::{KaiwudbVariant, Role};
 use crate::engine::{CountKind, DatabaseKeys, EngineCount, Monitoring, Replication};
 use crate::placement::separation::Separation;
@@ -115,6 +116,8 @@ pub struct EngineInfo {
     /// engine that reports no regions may set both to zero.
     pub empty_move_duration: (Duration, Duration),
 
+    /// The backup procedure. `None` if tsinfra cannot back up the engine.
+    pub backups: Option<&'static dyn Backups>,
     /// Support for asynchronous replication. `None` if every replicated write reaches a majority before it is acknowledged.
     pub replication: Option<&'static dyn Replication>,
     /// The database setting that the stack's `durability` key controls. Required if the engine has [`Self::replication`].

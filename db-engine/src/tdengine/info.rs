@@ -128,6 +128,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     move_description: "downtime: reads and writes to this vgroup fail during the move and for up to 20s afterwards",
     replica_separation: Separation::Members,
     empty_move_duration: (Duration::from_secs(19), Duration::from_secs(44)),
+    backups: None,
     replication: None,
     durability_setting: None,
 });

@@ -1,0 +1,124 @@
+//! The definitions of databases, schemas and users, as the statements that create them. Backups store these types.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::statement::{SqlDialect, Statement};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Definitions {
+    pub databases: Vec<DatabaseDefinition>,
+    /// The objects that belong to no database, such as users. Only the restore of a whole cluster creates them.
+    pub global: Vec<Definition>,
+    /// The objects of this cluster that a backup cannot contain, as noun phrases.
+    pub omitted: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct DatabaseDefinition {
+    pub name: String,
+    /// The timestamp precision: 1,000 for milliseconds.
+    pub ticks_per_second: i64,
+    /// The shortest time after which any row of the database expires.
+    pub retention_seconds: Option<u64>,
+    /// The tables, if the engine needs them to compute a fingerprint.
+    pub tables: Vec<TableShape>,
+    /// The statements that create the database and its contents, in order.
+    pub definitions: Vec<Definition>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableShape {
+    pub name: String,
+    /// The timestamp column. `None` for a relational table.
+    pub time_column: Option<String>,
+    pub columns: Vec<ColumnShape>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ColumnShape {
+    pub name: String,
+    pub kind: ValueKind,
+}
+
+/// Determines which aggregates can read a column's values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ValueKind {
+    Number,
+    Boolean,
+    Text,
+    /// The values can only be counted.
+    Other,
+}
+
+/// A statement that creates one object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Definition {
+    /// Identifies the object within its database, and must not contain the database's name. A restore skips a definition if the
+    /// target already has one with this key, and fails if the key is still missing at the end.
+    pub key: String,
+    pub stage: RestoreStage,
+    #[serde(default, skip_serializing_if = "SqlDialect::is_default")]
+    pub dialect: SqlDialect,
+    pub parts: Vec<DefinitionPart>,
+}
+
+/// When a restore runs a definition. In each stage, the definitions of databases precede the global ones, except in
+/// [`Self::First`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RestoreStage {
+    /// Before the databases exist. Every restore runs the global definitions of this stage, because databases depend on them.
+    First,
+    BeforeRows,
+    AfterRows,
+    /// After the fingerprints have matched. Use it for definitions that hide or write rows.
+    Last,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DefinitionPart {
+    /// The quoted name under which the database is restored.
+    Database,
+    /// A random password, without quotes. It has letters of both cases, digits and `_`.
+    Password,
+    Text(String),
+}
+
+impl Definition {
+    pub fn new(key: impl Into<String>, stage: RestoreStage, text: impl Into<String>) -> Self {
+        let parts = vec![DefinitionPart::Text(text.into())];
+        Self { key: key.into(), stage, dialect: SqlDialect::default(), parts }
+    }
+
+    /// Appends a part, and the text that follows it.
+    #[must_use]
+    pub fn then(mut self, part: DefinitionPart, text: impl Into<String>) -> Self {
+        self.parts.extend([part, DefinitionPart::Text(text.into())]);
+        self
+    }
+
+    pub fn statement(&self, quoted_database: &str, password: &str) -> Statement {
+        let empty = Statement { dialect: self.dialect, ..Statement::change("") };
+        self.parts.iter().fold(empty, |statement, part| match part {
+            DefinitionPart::Database => statement.then(quoted_database),
+            DefinitionPart::Password => statement.sensitive(password),
+            DefinitionPart::Text(text) => statement.then(text),
+        })
+    }
+
+    /// Returns the `wanted` definitions whose keys are not in `found`, in order.
+    pub fn missing<'a>(wanted: &'a [Self], found: &[Self]) -> Vec<&'a Self> {
+        let found: BTreeSet<&str> = found.iter().map(|it| it.key.as_str()).collect();
+        wanted.iter().filter(|it| !found.contains(it.key.as_str())).collect()
+    }
+}
+
+impl Definitions {
+    pub fn database(&self, name: &str) -> Option<&DatabaseDefinition> {
+        self.databases.iter().find(|it| it.name == name)
+    }
+}

@@ -1,0 +1,99 @@
+//! Fingerprints: aggregates that show whether a restored database has the rows of its source.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The relative difference up to which two aggregates are equal. Floating-point results depend on the order of the rows.
+const TOLERANCE: f64 = 1e-6;
+
+/// The digest of each series or table column that has values in a time range. The names exclude the database.
+pub type Fingerprint = BTreeMap<String, SeriesDigest>;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct SeriesDigest {
+    pub count: u64,
+    /// Aggregates that read every value. `None` stands for a result that is not a finite number.
+    ///
+    /// Rounding errors must stay small relative to the largest aggregate. A sum alone does not qualify, because its terms can cancel.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub aggregates: Vec<Option<f64>>,
+}
+
+/// Reads an aggregate from a response, in which it can be a number or text.
+pub fn aggregate(value: &Value) -> Option<f64> {
+    value.as_f64().or_else(|| value.as_str()?.parse().ok()).filter(|it| it.is_finite())
+}
+
+impl SeriesDigest {
+    pub fn matches(&self, other: &Self) -> bool {
+        // A result near zero is mostly the rounding error of larger terms, so those set a lower bound for the tolerance.
+        let largest = self.aggregates.iter().flatten().fold(0.0, |max, it| it.abs().max(max));
+        let is_close = |pair: (&Option<f64>, &Option<f64>)| match pair {
+            (Some(one), Some(other)) => {
+                (one - other).abs() <= TOLERANCE * one.abs().max(largest * TOLERANCE)
+            }
+            (one, other) => one == other,
+        };
+        self.count == other.count
+            && self.aggregates.len() == other.aggregates.len()
+            && self.aggregates.iter().zip(&other.aggregates).all(is_close)
+    }
+}
+
+/// The fingerprint that a restore must reproduce in one time range.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct StableFingerprint {
+    pub series: Fingerprint,
+    /// The series that clients changed during the backup, with their number of values afterwards. They are not compared.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub changed: BTreeMap<String, u64>,
+}
+
+/// How strictly a restored database must match.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Strictness {
+    Exact,
+    /// The database may have further rows, so only a lower count is a mismatch.
+    AtLeast,
+}
+
+impl StableFingerprint {
+    /// Combines the fingerprints from before and after an export. A series that is equal in both is equal in the export.
+    pub fn between(before: &Fingerprint, after: &Fingerprint) -> Self {
+        let mut stable = Self::default();
+        for name in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
+            match (before.get(name), after.get(name)) {
+                (Some(old), Some(new)) if old.matches(new) => {
+                    stable.series.insert(name.clone(), new.clone());
+                }
+                (_, new) => drop(stable.changed.insert(name.clone(), new.map_or(0, |it| it.count))),
+            }
+        }
+        stable
+    }
+
+    /// Describes each series in which `found` differs.
+    pub fn mismatches(&self, found: &Fingerprint, strictness: Strictness) -> Vec<String> {
+        let none = SeriesDigest::default();
+        let names: BTreeSet<&String> = self.series.keys().chain(found.keys()).collect();
+        let compared = names.into_iter().filter(|name| !self.changed.contains_key(*name));
+        let describe = |name: &String| {
+            let (wanted, found) =
+                (self.series.get(name).unwrap_or(&none), found.get(name).unwrap_or(&none));
+            let is_exact = strictness == Strictness::Exact;
+            if found.count < wanted.count || is_exact && found.count > wanted.count {
+                return Some(format!("{name} has {} values instead of {}", found.count, wanted.count));
+            }
+            (is_exact && !wanted.matches(found))
+                .then(|| format!("{name} has {} values, but they differ", found.count))
+        };
+        compared.filter_map(describe).collect()
+    }
+
+    /// The number of values that are compared, and the number that are not.
+    pub fn counts(&self) -> (u64, u64) {
+        (self.series.values().map(|it| it.count).sum(), self.changed.values().sum())
+    }
+}

@@ -1,0 +1,46 @@
+//! Divides a database's history into the time ranges that a backup fingerprints separately.
+//!
+//! Late writes change the newest rows, and a TTL removes the oldest. The ranges are therefore short at both ends, so that such a
+//! change excludes few rows from the comparison.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::DatabaseDefinition;
+
+/// The distances of the range boundaries from either end, in seconds: a minute, an hour, a day, 30 days and a year.
+const STEPS: [i64; 5] = [60, 3_600, 86_400, 2_592_000, 31_536_000];
+
+/// Rows that expire within this many seconds are not fingerprinted, because they could expire during the backup.
+const EXPIRY_MARGIN: i64 = 3_600;
+
+/// A half-open range of timestamps, in the database's precision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct TimeRange {
+    pub start: i64,
+    pub end: i64,
+}
+
+/// Returns the timestamp below which rows may have expired at `now`, which is in Unix seconds.
+pub fn expiry_horizon(database: &DatabaseDefinition, now: i64) -> Option<i64> {
+    let retention = i64::try_from(database.retention_seconds?).unwrap_or(i64::MAX);
+    Some(now.saturating_sub(retention).saturating_mul(database.ticks_per_second))
+}
+
+/// Divides `bounds` into ascending, adjacent ranges. They end at the cut-off time, which is `now` or the newest row if that is
+/// older. They start after the rows that expire soon.
+pub fn divide(database: &DatabaseDefinition, bounds: TimeRange, now: i64) -> Vec<TimeRange> {
+    let ticks = |seconds: i64| seconds.saturating_mul(database.ticks_per_second);
+    let half_life = database.retention_seconds.and_then(|it| i64::try_from(it / 2).ok());
+    let margin = half_life.unwrap_or(EXPIRY_MARGIN).min(EXPIRY_MARGIN);
+    let horizon = expiry_horizon(database, now.saturating_add(margin));
+    let start = bounds.start.max(horizon.unwrap_or(i64::MIN));
+    let end = bounds.end.min(ticks(now.saturating_add(1)));
+    let newest = STEPS.map(|step| end.saturating_sub(ticks(step)));
+    let oldest = horizon.map(|horizon| STEPS.map(|step| horizon.saturating_add(ticks(step))));
+    let all = newest.into_iter().chain(oldest.into_iter().flatten()).chain([start, end]);
+    let cuts: BTreeSet<i64> = all.filter(|cut| (start..=end).contains(cut)).collect();
+    let pairs = cuts.iter().zip(cuts.iter().skip(1));
+    pairs.map(|(start, end)| TimeRange { start: *start, end: *end }).collect()
+}
