@@ -120,5 +120,8 @@ pub enum Instruction {
     Sql(Statement),
     /// A bash script that runs in the member's container, in the staging directory. The variables `TSINFRA_USER` and
     /// `TSINFRA_PASSWORD` hold the login. On failure, the last lines of the script's output become the error message.
-    Script { text: &'static str, arguments: Vec<String> },
+    Script {
+        text: &'static str,
+        arguments: Vec<String>,
+    },
 }

@@ -1,6 +1,7 @@
 //! The Apache IoTDB engine: workloads, the REST protocol, cluster operations and a simulator.
 
 pub mod separate_volumes;
+mod backup;
 pub mod compute;
 pub mod databases;
 mod info;

@@ -84,7 +84,10 @@ impl StableFingerprint {
                 (self.series.get(name).unwrap_or(&none), found.get(name).unwrap_or(&none));
             let is_exact = strictness == Strictness::Exact;
             if found.count < wanted.count || is_exact && found.count > wanted.count {
-                return Some(format!("{name} has {} values instead of {}", found.count, wanted.count));
+                return Some(format!(
+                    "{name} has {} values instead of {}",
+                    found.count, wanted.count
+                ));
             }
             (is_exact && !wanted.matches(found))
                 .then(|| format!("{name} has {} values, but they differ", found.count))

@@ -23,9 +23,14 @@ pub struct TimeRange {
 }
 
 /// Returns the timestamp below which rows may have expired at `now`, which is in Unix seconds.
-pub fn expiry_horizon(database: &DatabaseDefinition, now: i64) -> Option<i64> {
+fn expiry_horizon(database: &DatabaseDefinition, now: i64) -> Option<i64> {
     let retention = i64::try_from(database.retention_seconds?).unwrap_or(i64::MAX);
     Some(now.saturating_sub(retention).saturating_mul(database.ticks_per_second))
+}
+
+/// True if rows in `range` may have expired at `now`, which is in Unix seconds.
+pub fn has_expired_rows(database: &DatabaseDefinition, range: TimeRange, now: i64) -> bool {
+    range.start < range.end && expiry_horizon(database, now).is_some_and(|it| range.start < it)
 }
 
 /// Divides `bounds` into ascending, adjacent ranges. They end at the cut-off time, which is `now` or the newest row if that is

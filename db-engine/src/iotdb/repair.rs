@@ -11,7 +11,7 @@ use crate::iotdb::unclean_stop::STATE_DIR;
 use crate::statement::{Answer, Recipient, Statement};
 
 /// The shell script that performs a replica repair's file operations in a DataNode's container.
-pub const SCRIPT: &str = include_str!("repair.sh");
+pub const SCRIPT: &str = concat!(include_str!("files.sh"), include_str!("repair.sh"));
 
 /// The first word of a statement that runs the repair script, [`SCRIPT`], instead of SQL.
 pub const PROGRAM: &str = "repair-files";

@@ -4,32 +4,8 @@
 #   await-load BATCH       succeed when LOAD has consumed the batch
 #   clean                  remove the links and the record of an unclean stop
 # Exit code 75 means "still in progress".
-set -eu
-shopt -s nullglob
 state=${TSINFRA_STATE_DIR:-/iotdb/data/tsinfra}
 work=$state/repair
-IFS=',; ' read -r -a data_dirs <<<"${dn_data_dirs:-data/datanode/data}"
-
-# Prints the directories of one kind (sequence or unsequence) of one region.
-region_dirs() {
-    local dir found
-    for dir in "${data_dirs[@]}"; do
-        [[ $dir == /* ]] || dir=/iotdb/$dir
-        for found in "$dir/$1"/*/"$2"/; do echo "$found"; done
-    done
-}
-
-# Hard-links a directory. Compaction replaces files at any time, so the copy is repeated until nothing changed during it.
-snapshot() {
-    local before
-    for _ in 1 2 3 4 5 6 7 8 9 10; do
-        rm -rf "$2"
-        before=$(find "$1" -name '*.tsfile' | sort)
-        cp -al "$1" "$2" && [[ $before == "$(find "$1" -name '*.tsfile' | sort)" ]] && return
-    done
-    echo "the files in $1 keep changing" >&2
-    return 1
-}
 
 # LOAD orders files by name, and the value loaded last wins. So unsequence files are numbered after sequence files, and each
 # kind by its version. A file without a .resource is still open and holds only rows written after the flush.

@@ -29,6 +29,9 @@ const ANY_DATABASE: &str = "information_schema";
 /// cannot split `SHOW REGIONS` into pages.
 pub(super) const TABLE_ROWS_MAX: u32 = 1_000_000;
 
+/// The tree-dialect queries that get the same row limit. Their rows have no stable order, so `OFFSET` cannot split them into pages.
+const LONG_LISTS: [&str; 2] = ["SHOW DEVICES", "SHOW TIMESERIES"];
+
 /// The error for a query sent to the non-query endpoint, or vice versa (both recorded).
 pub const WRONG_ENDPOINT: (i64, &str) = (301, "EXECUTE_STATEMENT_ERROR");
 
@@ -38,6 +41,9 @@ const SUCCESS: i64 = 200;
 pub fn request(statement: &Statement) -> (&'static str, Value) {
     let sql = &statement.text;
     match (statement.dialect, statement.mode) {
+        (SqlDialect::Standard, Mode::Read) if LONG_LISTS.iter().any(|it| sql.starts_with(it)) => {
+            (QUERY, json!({ "sql": sql, "row_limit": TABLE_ROWS_MAX }))
+        }
         (SqlDialect::Standard, Mode::Read) => (QUERY, json!({ "sql": sql })),
         (SqlDialect::Standard, Mode::Change | Mode::LongRunning) => {
             (NON_QUERY, json!({ "sql": sql }))

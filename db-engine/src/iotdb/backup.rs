@@ -1,0 +1,178 @@
+//! Backs up IoTDB by hard-linking its sealed data files, and restores them with `LOAD`.
+//!
+//! `LOAD` restores rows and deletions, but no TTLs, templates, aliases, tags, attributes or users. Those are restored as
+//! statements. Every statement here was run on 2.0.1-beta.
+
+mod access;
+mod aggregates;
+mod sql;
+mod tables;
+mod tree;
+
+use std::collections::BTreeSet;
+
+use super::Iotdb;
+use super::databases::is_tree_model;
+use super::regions::has_tables;
+use crate::backup::{
+    Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Fingerprint, Instruction,
+    QueryResult, TimeRange, Unanswered,
+};
+use crate::engine::Topology;
+use crate::placement::layout::RegionKind;
+use crate::statement::Statement;
+
+const STAGING: &str = "/iotdb/data/tsinfra/backup";
+const EXPORT: &str = concat!(include_str!("files.sh"), include_str!("backup/export.sh"));
+const IMPORT: &str = include_str!("backup/import.sh");
+
+impl Backups for Iotdb {
+    fn staging_directory(&self) -> &'static str {
+        STAGING
+    }
+
+    fn omissions(&self) -> &'static [&'static str] {
+        &[
+            "passwords (restored users get random passwords)",
+            "triggers, user-defined functions, pipes and subscriptions",
+            "table and column comments",
+            "the region counts and time partitions of each database (the target's settings apply)",
+        ]
+    }
+
+    fn definitions(&self, answers: &Answers) -> QueryResult<Definitions> {
+        let [version, variables] = ["SHOW VERSION", "SHOW VARIABLES"].map(Statement::read);
+        answers.require([version.clone(), variables.clone()])?;
+        let variables = answers.table(&variables)?.texts(["Variable", "Value"])?;
+        let precision = variables.iter().find(|[name, _]| name == "TimestampPrecision");
+        let ticks_per_second = match precision.map(|[_, value]| value.as_str()) {
+            Some("ms") => 1_000,
+            Some("us") => 1_000_000,
+            Some("ns") => 1_000_000_000,
+            _ => return Err(Unanswered::Failed("IoTDB reports no timestamp precision".to_owned())),
+        };
+        let mut all = tree::definitions(answers, ticks_per_second)?;
+        let versions = answers.table(&version)?.texts(["Version"])?;
+        if versions.iter().any(|[version]| has_tables(version)) {
+            tables::add_definitions(answers, ticks_per_second, &mut all)?;
+        }
+        access::add_definitions(answers, &mut all)?;
+        Ok(all)
+    }
+
+    fn time_bounds(
+        &self,
+        database: &DatabaseDefinition,
+        answers: &Answers,
+    ) -> QueryResult<Option<TimeRange>> {
+        aggregates::time_bounds(database, answers)
+    }
+
+    fn fingerprint(
+        &self,
+        database: &DatabaseDefinition,
+        range: TimeRange,
+        answers: &Answers,
+    ) -> QueryResult<Fingerprint> {
+        aggregates::fingerprint(database, range, answers)
+    }
+
+    fn units(
+        &self,
+        topology: &Topology,
+        definitions: &Definitions,
+        every_replica: bool,
+    ) -> Result<Vec<ExportUnit>, String> {
+        let Some(map) = &topology.replicas else {
+            let is_empty = topology.members.values().all(|member| member.regions == 0);
+            return is_empty
+                .then(Vec::new)
+                .ok_or_else(|| "IoTDB did not list its regions".to_owned());
+        };
+        let mut units = Vec::new();
+        for (index, id) in map.layout.groups().zip(&map.groups) {
+            let group = map.layout.group(index);
+            let database = &map.databases[group.database as usize];
+            if group.kind != RegionKind::Data || definitions.database(database).is_none() {
+                continue;
+            }
+            let holders = map.layout.holders(index).iter().map(|it| &map.members[*it as usize]);
+            let holders: BTreeSet<&String> = holders.collect();
+            // The region's ID selects the holder, which spreads the uploads and does not change with the leader.
+            let chosen = usize::try_from(*id).unwrap_or_default() % holders.len().max(1);
+            let holders = holders.into_iter().enumerate();
+            units.extend(holders.filter(|(at, _)| every_replica || *at == chosen).map(
+                |(_, member)| ExportUnit {
+                    member: member.clone(),
+                    directory: id.to_string(),
+                    database: database.clone(),
+                },
+            ));
+        }
+        Ok(units)
+    }
+
+    fn before_export(&self) -> Vec<Statement> {
+        vec![Statement::long_running("FLUSH")]
+    }
+
+    fn export(&self, _: i64, units: &[ExportUnit], _: &Definitions) -> Vec<Instruction> {
+        let arguments = units.iter().map(|unit| unit.directory.clone()).collect();
+        vec![Instruction::Script { text: EXPORT, arguments }]
+    }
+
+    fn import(&self, _: i64, unit: &ExportUnit, target: &DatabaseDefinition) -> Vec<Instruction> {
+        let script = |arguments: &[&str]| Instruction::Script {
+            text: IMPORT,
+            arguments: arguments.iter().map(|it| (*it).to_owned()).collect(),
+        };
+        let load = format!("LOAD '{STAGING}/files/load'");
+        let load = match is_tree_model(&target.name) {
+            true => Statement::long_running(format!("{load} onSuccess=delete")),
+            false => Statement::long_running(format!(
+                "{load} WITH ('database-name'={}, 'on-success'='delete')",
+                sql::literal(&target.name)
+            ))
+            .with_table_dialect(),
+        };
+        vec![script(&["arrange", &unit.directory]), Instruction::Sql(load), script(&["check"])]
+    }
+
+    /// `LOAD` creates the dropped tables whose names are still in a file.
+    fn drop_extras(
+        &self,
+        wanted: &DatabaseDefinition,
+        found: &DatabaseDefinition,
+    ) -> Vec<Statement> {
+        let wanted: BTreeSet<&str> = wanted.tables.iter().map(|it| it.name.as_str()).collect();
+        let extras = found.tables.iter().filter(|it| !wanted.contains(it.name.as_str()));
+        let drop = |table| format!("DROP TABLE {}", sql::source(found, table));
+        let extras = extras.filter(|_| !is_tree_model(&found.name));
+        extras.map(|table| Statement::change(drop(table)).with_table_dialect()).collect()
+    }
+
+    fn delete_rows(&self, database: &DatabaseDefinition, range: TimeRange) -> Vec<Statement> {
+        let series = if is_tree_model(&database.name) { ".**" } else { "" };
+        let delete = |table| {
+            let (source, filter) = (sql::source(database, table), sql::time_filter(range));
+            let text = format!("DELETE FROM {source}{series} WHERE {filter}");
+            sql::in_dialect(database, Statement::change(text))
+        };
+        database.tables.iter().map(delete).collect()
+    }
+
+    fn quote_database(&self, name: &str) -> String {
+        if is_tree_model(name) { name.to_owned() } else { sql::identifier(name) }
+    }
+
+    fn check_rename(&self, from: &str, to: &str) -> Result<(), String> {
+        if is_tree_model(from) || is_tree_model(to) {
+            return Err("IoTDB cannot rename a tree-model database, because its data files contain the full paths".to_owned());
+        }
+        let is_valid =
+            to.bytes().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'_');
+        is_valid
+            .then_some(())
+            .ok_or_else(|| "the new name may contain only `a-z`, `0-9` and `_`".to_owned())
+    }
+}

@@ -1,0 +1,22 @@
+
+# Hard-links the sealed data files of the regions in the arguments into files/REGION/KIND/N.
+# The files keep their names, so that restic recognizes the ones that it has already read.
+for region in "$@"; do
+    for kind in sequence unsequence; do
+        mkdir -p "files/$region/$kind"
+        number=0
+        while read -r dir; do
+            snapshot "$dir" "files/$region/$kind/$((number++))"
+        done < <(region_dirs "$kind" "$region")
+    done
+done
+while read -r file; do
+    case $file in
+    # A file without a .resource is still open, and holds only rows that were written after the flush.
+    *.tsfile) [[ -e $file.resource ]] || rm "$file" ;;
+    *.tsfile.resource) ;;
+    # IoTDB appends deletions to these files, so a link would keep changing.
+    *.tsfile.mods | *.tsfile.mods2) cp -p "$file" copy && mv copy "$file" ;;
+    ?*) rm "$file" ;;
+    esac
+done <<<"$(find files -type f)"

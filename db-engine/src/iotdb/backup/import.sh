@@ -1,0 +1,29 @@
+# Prepares the files of one region for LOAD, and checks the result. Runs in the staging directory of a DataNode.
+#   arrange UNIT   move the files of files/UNIT into files/load
+#   check          succeed if LOAD has consumed them all
+set -euo pipefail
+shopt -s nullglob
+
+case $1 in
+arrange)
+    rm -rf files/load
+    mkdir files/load
+    # LOAD orders files by name, and the value loaded last wins. So unsequence files are numbered after sequence files, and each
+    # kind by its version.
+    number=1000000000
+    for kind in sequence unsequence; do
+        list=$(find "files/$2/$kind" -name '*.tsfile' | sed 's|.*/[0-9]*-\([0-9]*\)-[^/]*$|\1 &|' | sort -n)
+        while read -r _ file; do
+            [[ -n $file ]] || continue
+            number=$((number + 1))
+            for extension in '' .resource .mods .mods2; do
+                [[ ! -e $file$extension ]] || mv "$file$extension" "files/load/$number-$number-0-0.tsfile$extension"
+            done
+        done <<<"$list"
+    done
+    ;;
+check)
+    left=(files/load/*.tsfile)
+    ((${#left[@]} == 0)) || { echo "LOAD skipped ${#left[@]} files; the DataNode's log has the cause" >&2; exit 1; }
+    ;;
+esac

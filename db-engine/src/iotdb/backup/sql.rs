@@ -1,0 +1,64 @@
+//! Writes names and values in IoTDB's two SQL dialects.
+
+use serde_json::Value;
+
+use crate::backup::{DatabaseDefinition, TableShape, TimeRange, ValueKind};
+use crate::iotdb::databases::is_tree_model;
+use crate::statement::Statement;
+
+pub(super) fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+/// Quotes a name in the table dialect.
+pub(super) fn identifier(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// Quotes a name in the tree dialect. IoTDB lists paths in quoted form already.
+pub(super) fn tree_identifier(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
+/// Splits a path at its last dot outside of backquotes.
+pub(super) fn split_path(path: &str) -> (&str, &str) {
+    let mut is_quoted = false;
+    let dot = path.char_indices().rev().find(|(_, it)| {
+        is_quoted ^= *it == '`';
+        *it == '.' && !is_quoted
+    });
+    dot.map_or(("", path), |(at, _)| (&path[..at], &path[at + 1..]))
+}
+
+/// Returns what a query reads from: a table, or a tree-model database.
+pub(super) fn source(database: &DatabaseDefinition, table: &TableShape) -> String {
+    match is_tree_model(&database.name) {
+        true => database.name.clone(),
+        false => format!("{}.{}", identifier(&database.name), identifier(&table.name)),
+    }
+}
+
+pub(super) fn in_dialect(database: &DatabaseDefinition, statement: Statement) -> Statement {
+    if is_tree_model(&database.name) { statement } else { statement.with_table_dialect() }
+}
+
+pub(super) fn time_filter(range: TimeRange) -> String {
+    format!("time >= {} AND time < {}", range.start, range.end)
+}
+
+pub(super) fn value_kind(data_type: &str) -> ValueKind {
+    match data_type {
+        "INT32" | "INT64" | "FLOAT" | "DOUBLE" => ValueKind::Number,
+        "BOOLEAN" => ValueKind::Boolean,
+        "TEXT" | "STRING" => ValueKind::Text,
+        _ => ValueKind::Other,
+    }
+}
+
+/// Reads a TTL, which is in milliseconds at every timestamp precision. `None` stands for no limit.
+pub(super) fn ttl_millis(value: &Value) -> Option<u64> {
+    value
+        .as_u64()
+        .or_else(|| value.as_str()?.parse().ok())
+        .filter(|it| *it < i64::MAX.unsigned_abs())
+}
