@@ -25,6 +25,7 @@ pub use client::trace::{LogLevel, Trace};
 
 use serde_json::Value;
 
+use crate::backup::request::{DataRequest, DataResponse};
 use crate::inventory::Inventory;
 use crate::k8s::object::ObjectKey;
 use crate::lock::WRITE_DEADLINE;
@@ -130,6 +131,10 @@ impl World for LiveWorld {
 
     async fn diagnose_drain(&self, scope: &DatabaseScope, id: i64) -> Option<String> {
         database::diagnose_drain(self.api().await.ok()?, scope, id).await
+    }
+
+    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
+        database::access(self.api().await.map_err(|error| error.to_string())?, request).await
     }
 
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), WriteError> {

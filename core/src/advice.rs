@@ -1,5 +1,6 @@
 //! Suggests the next command for a problem that neither Kubernetes nor a running apply will fix.
 
+mod backups;
 mod certificates;
 mod problems;
 mod health;
@@ -77,7 +78,8 @@ pub fn next(
         };
     }
     let for_problem = next_for_problem(survey, plan, invocation, now);
-    for_problem.or_else(|| tolerance::promise::next(survey, plan, invocation))
+    let for_problem = for_problem.or_else(|| tolerance::promise::next(survey, plan, invocation));
+    for_problem.or_else(|| backups::next(survey, invocation))
 }
 
 /// Returns the next command for the most serious problem with a member or a database, while no command holds the lock.

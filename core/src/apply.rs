@@ -4,6 +4,7 @@
 //! The first Ctrl-C stops all waiting immediately. A step's action is a single request and runs to completion. No cleanup is
 //! needed, because Kubernetes continues the work that the steps were waiting for.
 
+mod backup;
 mod catch_up;
 pub mod event;
 pub mod expect;
@@ -53,6 +54,7 @@ struct ApplyRun<'a> {
     plan: &'a Plan,
     restarts: PlannedRestarts<'a>,
     first_seen: RefCell<FirstSeen>,
+    backups: backup::Sessions<'a>,
     stop: &'a AtomicBool,
     on_event: RefCell<&'a mut dyn FnMut(&StepEvent)>,
 }
@@ -69,12 +71,23 @@ pub async fn run(
     mut on_lock_event: impl FnMut(&LockEvent),
 ) -> ApplyOutcome {
     let (restarts, first_seen) = (PlannedRestarts::from_plan(plan), RefCell::default());
-    let run =
-        ApplyRun { world, plan, restarts, first_seen, stop, on_event: RefCell::new(&mut on_event) };
-    run.run_under_lock(lock_request, &mut on_lock_event).await
+    let (backups, on_event) =
+        (backup::Sessions::new(lock_request), RefCell::new(&mut on_event as _));
+    let run = ApplyRun { world, plan, restarts, first_seen, backups, stop, on_event };
+    match plan.only_reads_databases() {
+        true => run.run_without_lock().await,
+        false => run.run_under_lock(lock_request, &mut on_lock_event).await,
+    }
 }
 
 impl ApplyRun<'_> {
+    /// Runs the plan of a backup, which takes the lock only for its cut and does not write the stack's state.
+    async fn run_without_lock(&self) -> ApplyOutcome {
+        let mut outcome = ApplyOutcome::default();
+        self.run_steps(None, &mut outcome).await;
+        outcome
+    }
+
     /// Checks the plan, acquires the lock, executes the plan and releases the lock.
     async fn run_under_lock(
         &self,
@@ -187,7 +200,7 @@ impl ApplyRun<'_> {
             return false;
         }
         let identities = ClusterIds::new(self.world, self.plan, lock_guard, self.stop, inventory);
-        self.run_steps((lock_guard, &identities), outcome).await;
+        self.run_steps(Some((lock_guard, &identities)), outcome).await;
         let is_lock_lost = outcome
             .failed
             .values()
@@ -197,7 +210,7 @@ impl ApplyRun<'_> {
                 .await
     }
 
-    async fn run_steps(&self, guards: ApplyGuards<'_>, outcome: &mut ApplyOutcome) {
+    async fn run_steps(&self, guards: Option<ApplyGuards<'_>>, outcome: &mut ApplyOutcome) {
         let mut schedule = Schedule::new(StepGraph::new(&self.plan.steps));
         for done in &outcome.done {
             schedule.start(done);
@@ -211,7 +224,7 @@ impl ApplyRun<'_> {
                 && let Some(id) = schedule.start_next()
             {
                 running.start(move |is_waiting| async move {
-                    self.run_step(id, Some(guards), &is_waiting).await
+                    self.run_step(id, guards, &is_waiting).await
                 });
             }
             if running.is_empty() {
@@ -223,6 +236,17 @@ impl ApplyRun<'_> {
                 schedule.finish(&id);
             }
         }
+        backup::abandon(&self.context(guards, &Cell::default()), &self.backups).await;
+    }
+
+    fn context<'a>(
+        &'a self,
+        guards: Option<ApplyGuards<'a>>,
+        is_waiting: &'a Cell<bool>,
+    ) -> StepContext<'a> {
+        let Self { world, plan, stop, .. } = *self;
+        let Self { restarts, first_seen, .. } = self;
+        StepContext { world, plan, restarts, first_seen, stop, is_waiting, guards }
     }
 
     /// Runs one step, and sets `is_waiting` once the step has to wait.
@@ -232,12 +256,9 @@ impl ApplyRun<'_> {
         held: Option<ApplyGuards<'_>>,
         is_waiting: &Cell<bool>,
     ) -> (StepId, StepResult) {
-        let Self { world, plan, stop, .. } = *self;
-        let Self { restarts, first_seen, .. } = self;
-        let context =
-            StepContext { world, plan, restarts, first_seen, stop, is_waiting, guards: held };
+        let context = self.context(held, is_waiting);
         let on_event = |event: &StepEvent| (self.on_event.borrow_mut())(event);
-        (id.clone(), step::run(&context, id, &on_event).await)
+        (id.clone(), step::run(&context, &self.backups, id, &on_event).await)
     }
 }
 

@@ -124,6 +124,9 @@ pub struct ClusterState {
     /// The members that lost their data when the cluster was destroyed, if other members' data was retained.
     #[serde(rename = "deleted", default, skip_serializing_if = "BTreeSet::is_empty")]
     pub deleted_members: BTreeSet<String>,
+    /// The databases that a restore has started but not finished to fill. An empty name stands for the whole cluster.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub restoring: BTreeSet<String>,
 }
 
 /// The last statement that changed the settings of a running member.

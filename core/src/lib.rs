@@ -13,6 +13,7 @@ pub mod inventory;
 pub mod observed;
 pub mod certificates;
 pub mod lock;
+pub mod backup;
 pub mod plan;
 pub mod world;
 pub mod desired;

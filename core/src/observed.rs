@@ -78,6 +78,9 @@ pub struct Observed {
     /// The certificate in each requested `tls.secret`, or the reason why members cannot use that Secret.
     #[serde(skip)]
     pub supplied_certificates: BTreeMap<ObjectKey, Result<SuppliedCertificate, String>>,
+    /// The time of the observation in Unix seconds. Set only for a stack with backups, whose ages a plan shows.
+    #[serde(skip)]
+    pub time: i64,
     /// The stack's state.
     pub inventory: Option<Inventory>,
     /// The namespace that the state was copied from, if any. `inventory` is then `None`, and every plan is refused.

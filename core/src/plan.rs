@@ -4,6 +4,7 @@ mod approved;
 mod basis;
 pub mod invocation;
 pub mod actions;
+mod backups;
 pub mod colocation;
 pub mod drift;
 pub mod effect;

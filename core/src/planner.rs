@@ -103,6 +103,7 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
             draft.findings = renamed::consolidate(input, draft.findings);
             draft.findings.merge(warnings::report(input, &draft.findings));
         }
+        PlanPurpose::Destroy if phases::wipe_scratch(input, &mut draft) => {}
         PlanPurpose::Destroy => {
             draft.findings.merge(drift::report(input, Changes::new()).1);
             delete_objects::destroy_stack(input, &mut draft);
@@ -111,6 +112,7 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
                 .merge(interrupted_destroy::warn_partial_retention(input, &draft.changes));
             draft.findings.merge(certificates::warn_deleted(input, &draft.changes));
             helper_job::delete_leftovers(input, &mut draft, &BTreeSet::new());
+            phases::back_up_first(input, &mut draft);
         }
         PlanPurpose::Refresh => return plan_refresh(input, draft),
         PlanPurpose::Adopt => return adopt::adopt(input, draft, selection),
@@ -157,9 +159,16 @@ fn plan_repair(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
         RequestedOperation::Maintenance { task, .. } => {
             phases::maintenance::plan(input, &mut draft, task)
         }
+        RequestedOperation::Backup { request, .. } => {
+            steps::backup::commands::steps(input, &mut draft, request);
+            draft.findings.merge(rules::objects::job_images::report(&draft));
+        }
         _ => label_claims::steps(input, &mut draft),
     }
-    if !matches!(input.stack.requested, RequestedOperation::Maintenance { .. }) {
+    if !matches!(
+        input.stack.requested,
+        RequestedOperation::Maintenance { .. } | RequestedOperation::Backup { .. }
+    ) {
         phases::clear_stalls(input, &mut draft);
     }
     let mut inventory = state::current(input);
@@ -168,6 +177,7 @@ fn plan_repair(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
     state::note_temporary_settings(&plan.steps, &mut plan.inventory);
     plan.is_state_outdated = state::note_recreated_claims(input, &mut plan.inventory);
     state::note_deletions(&plan.steps, &mut plan.inventory);
+    plan.inventory = state::with_restores(&plan, plan.inventory.clone());
     plan
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The caller supplies the approver and receives events, so a terminal, a test or a daemon can drive the same loop.
 
+pub mod drill;
 pub mod replan;
 mod request;
 mod saved;
@@ -90,11 +91,13 @@ impl Reconciler<'_> {
         request: &ReconcileRequest<'_>,
     ) -> Result<(Plan, ReconcileEnd), PlanError> {
         let is_apply = request.planning.purpose == PlanPurpose::Apply;
+        // A backup that has become stale starts over, which is the decision of its caller.
+        let can_replan = is_apply && !matches!(request.operation, ReconcileOperation::Backup(..));
         let is_maintenance = request.operation.is_maintenance();
         let has_follow_ups = is_maintenance
             || is_apply && matches!(request.operation, ReconcileOperation::Converge(_));
         let request = request.resolve(self.world).await?;
-        let replan = is_apply.then_some(&request);
+        let replan = can_replan.then_some(&request);
         let mut plan = request.plan(self.world).await?;
         let mut end = self.approve_and_execute(&plan, replan).await;
         for round in 1..=if is_maintenance { MAINTENANCE_PLANS_MAX } else { REPLANS_MAX } {

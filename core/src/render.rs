@@ -3,6 +3,7 @@
 pub mod keys;
 pub mod explain;
 pub mod sections;
+pub mod backups;
 pub mod clients;
 pub mod events;
 pub mod graph;

@@ -42,6 +42,9 @@ pub(crate) use model::POOL_NAME_MAX;
 pub use model::ResourceBounds;
 pub use model::Spread;
 pub use model::TlsSource;
+pub use model::backup::{
+    BackupRequest, BackupSpec, DatabaseRestore, Repository, RestoreSource, Retention,
+};
 pub use model::network::{AllowedSources, Discovery, Metrics, TrafficSource};
 pub use model::pod_patch::PodPatch;
 pub use model::{

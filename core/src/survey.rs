@@ -102,6 +102,9 @@ pub async fn observe(
     if !naming.current.is_empty() || !stack.names.is_conventional() {
         observed = read(&stack).await?;
     }
+    if !stack.backups.is_empty() {
+        observed.time = crate::backup::unix_seconds(&world.timestamp());
+    }
     let desired = desired::build(&stack, &observed);
     Ok(StackSurvey { stack, naming, desired, observed })
 }

@@ -11,6 +11,8 @@ use serde_json::Value;
 
 pub use permission::{Permission, Permissions};
 
+use crate::backup::request::{DataRequest, DataResponse};
+use crate::backup::task::BackupResult;
 use crate::inventory::Inventory;
 use crate::k8s::object::ObjectKey;
 use crate::observed::{DatabaseScope, ObjectVersion, Observed, ReadScope};
@@ -41,6 +43,11 @@ pub trait World {
         None
     }
 
+    /// Serves a request of a backup or a restore. After an error, the request may have taken effect in part.
+    async fn access_data(&self, _request: &DataRequest<'_>) -> Result<DataResponse, String> {
+        Err("this target does not support backups".to_owned())
+    }
+
     /// Creates or replaces the stack's state.
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), WriteError>;
 
@@ -63,7 +70,7 @@ pub trait World {
         Vec::new()
     }
 
-    /// Returns the current time in RFC 3339, with microseconds. For display only, never for decisions.
+    /// Returns the current time in RFC 3339, with microseconds. Apart from the times of backups, it is for display only.
     fn timestamp(&self) -> String;
 
     /// Returns as soon as an object or database in `scope` may have changed, or after `timeout`.
@@ -79,7 +86,7 @@ pub trait World {
     fn elapsed(&self) -> Duration;
 }
 
-/// The data that a completed plan step returns. The data is neither printed nor stored.
+/// The data that a completed plan step returns. Only the result of a backup step is printed, and nothing is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepOutput {
     /// The database accepted the statement.
@@ -88,6 +95,7 @@ pub enum StepOutput {
     StatementUnanswered,
     /// The termination message of the Job's successful pod, which is empty if the pod wrote none. The text is untrusted.
     JobMessage(String),
+    Backup(Box<BackupResult>),
 }
 
 /// A request for a server-side dry run.
@@ -219,6 +227,11 @@ macro_rules! delegate_world {
         $crate::delegate_world!(# $to diagnose_drain<'a>(
             database: &'a $crate::observed::DatabaseScope, id: i64
         ) -> Option<String>);
+    };
+    (@ access_data $to:tt) => {
+        $crate::delegate_world!(# $to access_data<'a, 'b>(
+            request: &'a $crate::backup::request::DataRequest<'b>
+        ) -> Result<$crate::backup::request::DataResponse, String>);
     };
     (@ save_inventory $to:tt) => {
         $crate::delegate_world!(# $to save_inventory<'a>(

@@ -457,7 +457,7 @@ impl World for Sandbox {
             Action::Orphan { object, uid, generation } => {
                 api_server::requests::orphan(cluster, object, uid, *generation)
             }
-            Action::Await => Ok(()),
+            Action::Backup(_) | Action::Await => Ok(()),
         })?;
         // A simulated database always responds, even to a long-running statement.
         Ok(matches!(action, Action::Execute { .. }).then_some(StepOutput::StatementAccepted))

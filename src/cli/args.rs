@@ -4,8 +4,8 @@ use clap::{ArgAction, Parser, Subcommand};
 
 use super::commands::maintenance;
 use super::commands::{
-    apply, connect, destroy, graph, load, ownership, plan, rehearse, repair, replace, restart,
-    sandbox, status, unlock,
+    apply, backup, connect, destroy, graph, load, ownership, plan, rehearse, repair, replace,
+    restart, restore, sandbox, status, unlock,
 };
 use super::input::verbosity::Verbosity;
 use super::offline::{
@@ -108,6 +108,18 @@ pub(super) enum CliCommand {
     /// Move all members off a Kubernetes node, so that the node can be taken away
     #[command(after_help = maintenance::VACATE_EXAMPLES)]
     Vacate(maintenance::VacateOptions),
+    /// Back up clusters while they serve clients, and delete expired backups
+    #[command(after_help = backup::BACKUP_EXAMPLES)]
+    Backup(backup::BackupOptions),
+    /// List the backups in the stack's repositories
+    #[command(after_help = backup::LIST_EXAMPLES)]
+    Backups(backup::ListOptions),
+    /// Verify a backup by restoring it into a temporary cluster
+    #[command(after_help = backup::DRILL_EXAMPLES)]
+    Drill(backup::DrillOptions),
+    /// Restore one database or one time range from a backup, beside the live data
+    #[command(after_help = restore::EXAMPLES)]
+    Restore(restore::RestoreOptions),
     /// Restore rows that an IoTDB replica is missing after an unclean stop
     #[command(after_help = repair::EXAMPLES)]
     Repair(repair::RepairOptions),
@@ -172,6 +184,10 @@ impl CliCommand {
             Self::Stop(options) => options.shared.run.json,
             Self::Start(options) => options.run.json,
             Self::Vacate(options) => options.run.json,
+            Self::Backup(options) => options.run.json,
+            Self::Backups(options) => options.json,
+            Self::Drill(options) => options.shared.run.json,
+            Self::Restore(options) => options.run.json,
             Self::Repair(options) => options.run.json,
             Self::Replace(options) => options.run.json,
             Self::Show(options) => options.json,

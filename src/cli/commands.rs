@@ -1,7 +1,8 @@
 //! The commands that contact a cluster or the sandbox, one file each.
 
 pub(crate) mod apply;
-pub(crate) mod connect;
+pub(crate) mod backup;
+pub(super) mod connect;
 pub(crate) mod destroy;
 pub(crate) mod graph;
 pub(crate) mod load;
@@ -12,6 +13,7 @@ pub(crate) mod rehearse;
 pub(crate) mod repair;
 pub(crate) mod replace;
 pub(crate) mod restart;
-pub(crate) mod sandbox;
+pub(crate) mod restore;
+pub(super) mod sandbox;
 pub(crate) mod status;
 pub(crate) mod unlock;

@@ -33,6 +33,9 @@ Confirm a change that is otherwise refused. Can be repeated.
   only the failed member had
 - cluster.NAME.database.NAME.keep: shorten the retention period
 - cluster.NAME.database.NAME.replicas: keep fewer replicas
+- cluster.NAME.database.NAME.overwrite: restore over a database
+- cluster.NAME.incomplete-restore: admit clients anyway
+- backup.NAME: skip the backup before a risky step
 - cluster.NAME.unclean-stop: move replicas after an unclean stop
 - cluster.NAME.same-node: place replicas on fewer nodes
 - cluster.NAME.same-zone: place replicas in fewer zones";

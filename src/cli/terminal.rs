@@ -140,13 +140,19 @@ impl<'a> Terminal<'a> {
 
     fn print_outcome(self, plan: &Plan, outcome: &ApplyOutcome, complete: bool) {
         let screen = self.screen;
+        for result in render::backups::results(outcome) {
+            match self.options.json {
+                true => screen.json_line(&render::json::backup_result(result)),
+                false => screen.print(&render::backups::result(result, screen.paint)),
+            }
+        }
         if self.options.json {
             let left = if complete { 0 } else { plan.steps.len() - outcome.done.len() };
             if !complete {
                 screen.json_line(&render::json::halt_message(plan, outcome));
             }
             screen.json_line(&render::json::outcome_message(plan, outcome, complete, left));
-        } else if complete && plan.has_work() {
+        } else if complete && plan.has_work() && !plan.is_backup_command() {
             screen.print(&render::outcome::complete(plan, screen.paint));
         } else if !complete {
             screen.print(&render::outcome::halted(plan, outcome, screen.paint));

@@ -47,6 +47,7 @@ use query_error::{MEMBER_TIMEOUT, MEMBERS_MAX, QueryError, summarize_errors, tim
 use session::{LoginOutcome, Session};
 use transport::{Transport, transports};
 
+pub(crate) use execute::data::access;
 pub(crate) use execute::execute;
 pub(crate) use tls::secret::read_supplied;
 

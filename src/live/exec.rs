@@ -1,6 +1,8 @@
 //! Runs commands in containers, like `kubectl exec`: to restart a process without deleting its pod, or to query a
 //! database through its CLI.
 
+pub(super) mod detached;
+
 use std::time::Duration;
 
 use db_engine::engine::{CommandOutput, PodCommand};
@@ -8,7 +10,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
 use kube::Api;
 use kube::api::AttachParams;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use crate::k8s::object::ObjectKey;
@@ -75,12 +77,22 @@ const MAX_OUTPUT_BYTES: u64 = 16 << 20;
 /// The reason why the result is unknown, without a final period.
 pub(super) async fn run(
     api: &ApiClient,
-    (namespace, pod): (&str, &str),
+    pod: (&str, &str),
     command: &PodCommand,
 ) -> Result<CommandOutput, String> {
+    run_argv(api, pod, (command.container, &command.argv), "").await
+}
+
+/// Like [`run`]. The command must read exactly its `input`, because not every API server can signal the end of the input.
+async fn run_argv(
+    api: &ApiClient,
+    (namespace, pod): (&str, &str),
+    (container, argv): (&str, &[String]),
+    input: &str,
+) -> Result<CommandOutput, String> {
     let pods: Api<Pod> = Api::namespaced(api.client.clone(), namespace);
-    let params = AttachParams::default().container(command.container).stdin(false);
-    let mut process = pods.exec(pod, &command.argv, &params).await.map_err(|error| {
+    let params = AttachParams::default().container(container).stdin(!input.is_empty());
+    let mut process = pods.exec(pod, argv, &params).await.map_err(|error| {
         let namespace = Some(namespace);
         let attributes =
             RequestAttributes { verb: "get,create", resource: "pods/exec", group: "", namespace };
@@ -95,8 +107,13 @@ pub(super) async fn run(
     })?;
     let (stdout, stderr) = (process.stdout(), process.stderr());
     let exit_status = process.take_status();
+    let mut stdin = process.stdin();
     let (stdout, stderr, exit_status) =
         tokio::join!(read_stream(stdout), read_stream(stderr), async {
+            if let Some(stdin) = &mut stdin {
+                // A command that has ended without reading its input reports why.
+                let _ = stdin.write_all(input.as_bytes()).await;
+            }
             match exit_status {
                 Some(status) => status.await,
                 None => None,

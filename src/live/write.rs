@@ -2,7 +2,7 @@
 
 pub(crate) mod merge_patch;
 pub(crate) mod certificates;
-pub(crate) mod password;
+pub(super) mod password;
 pub(crate) mod identify;
 pub(crate) mod orphan;
 pub(crate) mod ownership;

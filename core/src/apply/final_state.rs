@@ -145,6 +145,13 @@ async fn observe_inventory(
             cluster.unclean_stops.values_mut().for_each(|stop| stop.is_repaired = true);
         }
     }
+    for (cluster, database, verify) in plan.restores() {
+        if let Some(cluster) =
+            inventory.clusters.get_mut(cluster).filter(|_| outcome.done.contains(verify))
+        {
+            cluster.restoring.remove(database);
+        }
+    }
     let may_exist =
         |key: &ObjectKey| observed.objects.contains_key(key) || unconfirmed.contains(key);
     if is_stack_removal(plan.purpose) && !inventory.items.keys().any(may_exist) {

@@ -4,9 +4,9 @@ use std::borrow::Cow;
 
 use super::event::{StepEvent, StepEventKind};
 use super::outcome::{StepOutcome, StepResult};
-use super::retry;
 use super::step_context::StepContext;
 use super::wait_loop::{WaitOutcome, until};
+use super::{backup, retry};
 use crate::plan::step::{Action, StepId};
 
 /// The maximum number of attempts to restart a pod that Kubernetes keeps re-creating from the old pod template.
@@ -18,6 +18,7 @@ const ROLLBACKS_MAX: u32 = 3;
 
 pub(super) async fn run(
     context: &StepContext<'_>,
+    backups: &backup::Sessions<'_>,
     id: &StepId,
     on_event: &dyn Fn(&StepEvent),
 ) -> StepResult {
@@ -31,7 +32,10 @@ pub(super) async fn run(
     };
     let started_at = world.elapsed();
     report(StepEventKind::Started);
-    let outcome = execute(context, id, &report).await;
+    let outcome = match &context.plan.steps[id].action {
+        Action::Backup(action) => Box::pin(backup::run(context, backups, action, &report)).await,
+        _ => execute(context, id, &report).await,
+    };
     if let (Some((lock_guard, _)), Ok(_)) = (context.guards, &outcome) {
         lock_guard.finish(id).await;
     }

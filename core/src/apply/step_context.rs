@@ -20,7 +20,7 @@ pub(super) struct StepContext<'a> {
     pub(super) stop: &'a AtomicBool,
     /// A flag that the step sets when it begins to wait, so that another step can start.
     pub(super) is_waiting: &'a Cell<bool>,
-    /// The stack lock and the cluster ID tracker. `None` only while the namespace, which stores the lock, is being created.
+    /// The stack lock and the cluster ID tracker. `None` in the plan of a backup, and while the namespace is being created.
     pub(super) guards: Option<ApplyGuards<'a>>,
 }
 

@@ -133,6 +133,7 @@ kinds! {
         HasLocalTier.to("clean up Jobs left over from an interrupted run").read(&["list"]).apply(&["get", "delete"]),
         HasHelpers.to("run Jobs that prepare or wipe directories")
             .apply(&["get", "watch", "create", "patch", "delete"]),
+        HasBackups.to("run restic").apply(&["get", "create", "delete"]),
     ]
     /// A volume. tsinfra creates volumes only for local tiers. All volumes are listed, because provisioned volumes lack
     /// the stack's label, and any volume may already use a node's directory.
@@ -145,6 +146,7 @@ kinds! {
     /// The ConfigMap that stores the stack's state.
     ConfigMap("v1", "configmaps", Environment, State) { listing: Never, rbac_section: 2 } [
         Always.to("store the stack's state").read(&["get"]).apply(&["create", "patch", "delete"]),
+        HasBackups.to("keep a copy of the list of backups").read(&["get"]).apply(&["create", "update"]),
     ]
     /// The Lease that locks the stack during an apply.
     Lease("coordination.k8s.io/v1", "leases", Environment, State) { listing: Never, rbac_section: 2 } [
@@ -195,6 +197,7 @@ kinds! {
             .on("pods/exec").read(&["get", "create"]),
         RestartsProcesses.to("restart the database process without deleting its pod")
             .on("pods/exec").apply(&["get", "create"]),
+        HasBackups.to("export data and run restic inside pods").on("pods/exec").apply(&["get", "create"]),
         Repairs.to("link data files inside pods for `tsinfra repair`").on("pods/exec").apply(&["get", "create"]),
     ]
 }

@@ -24,6 +24,8 @@ pub enum RuleCondition {
     RestartsProcesses,
     /// The stack has a cluster with asynchronous replication, whose replicas may need `tsinfra repair`.
     Repairs,
+    /// The stack has a `[backup.NAME]` or a `restore` key.
+    HasBackups,
 }
 
 /// The RBAC verbs that tsinfra needs on one resource for one purpose.

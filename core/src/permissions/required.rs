@@ -99,6 +99,14 @@ impl PermissionCollector {
                     self.add_exec(&database.namespace);
                 }
             }
+            Action::Backup(action) => {
+                let namespace = Some(action.database.namespace.as_str());
+                self.add_database(&action.database);
+                self.add_exec(&action.database.namespace);
+                for verb in ["get", "create", "delete"] {
+                    self.add(Permission::for_kind(verb, Kind::Job, namespace), None);
+                }
+            }
             Action::Await => {}
         }
     }

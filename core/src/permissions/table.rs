@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use db_engine::cluster::{Durability, EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
 
+use crate::backup::cache;
 use crate::desired::services::metrics;
 use crate::desired::{certificates, secret_settings};
 use crate::inventory::Inventory;
@@ -94,7 +95,12 @@ impl RbacResource {
         match self {
             Self::Objects(Kind::Namespace) => [stack.namespace.clone()].into(),
             Self::Objects(Kind::ConfigMap) => {
-                [Inventory::key(&stack.namespace, &stack.name).name].into()
+                let caches =
+                    stack.backups.keys().map(|it| cache::key(&stack.namespace, &stack.name, it));
+                caches
+                    .chain([Inventory::key(&stack.namespace, &stack.name)])
+                    .map(|it| it.name)
+                    .collect()
             }
             Self::Objects(Kind::Lease) => {
                 [StackLock::key(&stack.namespace, &stack.name).name].into()
@@ -141,6 +147,7 @@ impl RuleCondition {
             Self::DeletesVolumes => tier(|it| it.reclaim == Reclaim::Delete),
             Self::RetainsVolumes => tier(|it| it.reclaim == Reclaim::Retain && !it.is_local()),
             Self::HasHelpers => tier(|it| it.prepare.is_some() || it.recycle == Recycle::Scrub),
+            Self::HasBackups => !stack.backups.is_empty() || cluster(|it| it.restore.is_some()),
             Self::HasNetworkPolicy => cluster(|it| it.network_policy.is_some()),
             Self::HasPodMonitor => {
                 stack.clusters.values().any(|it| metrics::key(stack, it).is_some())
@@ -179,6 +186,7 @@ impl RuleCondition {
             Self::DeletesVolumes => "tiers with `reclaim = \"delete\"`",
             Self::RetainsVolumes => "CSI tiers with `reclaim = \"retain\"`",
             Self::HasHelpers => "tiers with `prepare` or `recycle`",
+            Self::HasBackups => "stacks with `[backup.NAME]` or `restore`",
             Self::HasNetworkPolicy => "clusters with `network_policy`",
             Self::HasPodMonitor => "clusters with `metrics.discovery = \"pod-monitor\"`",
             Self::GeneratesPasswords => "clusters with `credentials.generate`",

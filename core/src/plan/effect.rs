@@ -70,7 +70,8 @@ impl Step {
                     && !driver(database.engine).info().rebalances_automatically;
                 [Updates].into_iter().chain(interrupts.then_some(InterruptsRequests)).collect()
             }
-            Action::Await => Vec::new(),
+            Action::Backup(action) if action.task.changes_database() => vec![Updates],
+            Action::Backup(_) | Action::Await => Vec::new(),
         };
         let risk_effect = match self.risk {
             Risk::Moves => Some(MovesData),

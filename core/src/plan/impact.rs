@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::effect::StepEffect;
 use super::step::{Action, Step, StepId, Until};
-use super::{FieldChange, Plan};
+use super::{Change, FieldChange, Plan};
 use crate::k8s::object::ObjectKey;
 use crate::names;
 
@@ -84,7 +84,7 @@ impl Plan {
             }
             if impact.irreversible.is_none() {
                 let found = |reason| Irreversible { step: id.clone(), number: index + 1, reason };
-                impact.irreversible = self.why_irreversible(step).map(found);
+                impact.irreversible = why_irreversible(&self.changes, step).map(found);
             }
             impact.effects.extend(effects);
         }
@@ -108,26 +108,30 @@ impl Plan {
         let name = self.inventory.pools.possible_clusters(&set).filter(is_known).last();
         self.called(name.unwrap_or(&set.name))
     }
+}
 
-    fn why_irreversible(&self, step: &Step) -> Option<&'static str> {
-        let is_upgraded = || {
-            let change = self.changes.get(&names::set_of_pod(step.action.object()?)?)?;
-            change.fields.iter().any(is_upgrade).then_some(())
-        };
-        match (&step.action, &step.until) {
-            _ if step.has_effect(StepEffect::DeletesData) => Some("it deletes data"),
-            _ if step.has_effect(StepEffect::RestartsMember) && is_upgraded().is_some() => {
-                Some("an older release may not read the data afterwards")
-            }
-            _ if step.removes_failed_member() => {
-                Some("the failed member cannot rejoin, and its unreplicated rows are lost")
-            }
-            (Action::Expand { .. }, _) => Some("a volume cannot shrink"),
-            (_, Until::Database { fact: DatabaseCondition::GroupSplit { .. }, .. }) => {
-                Some("vgroups cannot be merged")
-            }
-            _ => None,
+/// Returns why a step cannot be undone, or `None` if it can.
+pub fn why_irreversible(
+    changes: &BTreeMap<ObjectKey, Change>,
+    step: &Step,
+) -> Option<&'static str> {
+    let is_upgraded = || {
+        let change = changes.get(&names::set_of_pod(step.action.object()?)?)?;
+        change.fields.iter().any(is_upgrade).then_some(())
+    };
+    match (&step.action, &step.until) {
+        _ if step.has_effect(StepEffect::DeletesData) => Some("it deletes data"),
+        _ if step.has_effect(StepEffect::RestartsMember) && is_upgraded().is_some() => {
+            Some("an older release may not read the data afterwards")
         }
+        _ if step.removes_failed_member() => {
+            Some("the failed member cannot rejoin, and its unreplicated rows are lost")
+        }
+        (Action::Expand { .. }, _) => Some("a volume cannot shrink"),
+        (_, Until::Database { fact: DatabaseCondition::GroupSplit { .. }, .. }) => {
+            Some("vgroups cannot be merged")
+        }
+        _ => None,
     }
 }
 

@@ -36,6 +36,8 @@ macro_rules! rules {
 
 // Keep these in alphabetical order of their codes: refusals are sorted by variant.
 rules! {
+    /// A backup or a restore cannot run now, or would overwrite data.
+    Backup = "backup",
     /// A StorageClass does not exist, or its reclaim policy contradicts the tier's `reclaim`.
     Class = "class",
     /// A controller has set a field that tsinfra would overwrite.

@@ -516,6 +516,7 @@ fn is_performed(steps: &BTreeMap<StepId, Step>, key: &ObjectKey, change: &Change
         | Action::Scale { .. }
         | Action::Identify { .. }
         | Action::Restart { .. }
+        | Action::Backup(_)
         | Action::Await => false,
     };
     (change.operation != ChangeOperation::Keep)

@@ -16,6 +16,7 @@ use crate::planner::draft::{
     PlanDraft, after_namespace, after_reconcile, create_id, delete_id, join_id, ready_id,
     reconcile_ids,
 };
+use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
 use crate::planner::facts::databases::versions::{ALL_POOLS, needs_full_restart};
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::{bootstrap, members, orphans, quorum, retired_pools};
@@ -24,6 +25,7 @@ use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{replication, versions};
 use crate::planner::rules::membership::rollout;
+use crate::planner::steps::backup::{restore, safeguard, wipe_scratch};
 use crate::planner::steps::databases::change_database::{self, login_id, split_id};
 use crate::planner::steps::databases::{clear_stall, initial_password, set_online};
 use crate::planner::steps::pool::{self, PoolOperation};
@@ -79,6 +81,20 @@ pub fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     await_rebalance::steps(input, plan);
     clusters().for_each(|cluster| limit_moves(input, plan, cluster));
     clear_stalls(input, plan);
+    back_up_first(input, plan);
+}
+
+/// With `before_risky_steps`, a cluster's backup precedes every change to the cluster.
+pub fn back_up_first(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    for (changes, backup) in safeguard::steps(input, plan) {
+        plan.steps.order_after(changes, [backup]);
+    }
+}
+
+/// Plans the deletion of a drill's volumes. Returns false if there is nothing to plan yet.
+pub fn wipe_scratch(input: &PlanInput<'_>, plan: &mut PlanDraft) -> bool {
+    let jobs = wipe_scratch::steps(input, plan);
+    jobs.map(|jobs| helper_job::delete_leftovers(input, plan, &jobs)).is_some()
 }
 
 /// Plans a cluster's region moves. A member is emptied before it is removed.
@@ -130,7 +146,10 @@ fn change_cluster(
     let staying = cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
     let joined = staying.flat_map(|pool| join_steps(name, pool)).collect();
     let joined = initial_password::set(input, plan, (name, cluster), joined);
-    change_database::steps(input, plan, (name, cluster), joined);
+    // A declared TTL would hide restored rows, so the statements of a restored cluster wait for the next plan.
+    if !matches!(cluster_restore(input, name), ClusterRestore::Due(..)) {
+        change_database::steps(input, plan, (name, cluster), joined.clone());
+    }
     plan.findings.merge(versions::check(input, name, cluster));
     let evacuation = redistribute::forecast_evacuation(input, plan, (name, cluster));
     let can_empty = evacuation.as_ref().is_some_and(|it| it.can_empty);
@@ -173,6 +192,11 @@ fn change_cluster(
     // Clients must not reach a database that still accepts the default password.
     let (opening, secured) = initial_password::before_clients(input, plan, (name, cluster));
     plan.steps.order_after(opening, secured);
+    // Clients must not reach a database whose restore is not verified.
+    let has_login = joined.into_iter().chain([login_id(name)]).collect();
+    if let Some((opening, verified)) = restore::cluster(input, plan, (name, cluster), has_login) {
+        plan.steps.order_after([opening], [verified]);
+    }
     // A value that a member rejects must not reach a pod template, where it would keep new pods from starting.
     let sent = cluster
         .pools

@@ -10,6 +10,7 @@ use crate::plan::selection::ObjectOwners;
 use crate::plan::snapshot::ObjectSnapshot;
 use crate::plan::step::{Action, Step, StepId, StepName};
 use crate::plan::{Plan, PlanPurpose};
+use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
 use crate::planner::facts::databases::{database, replication};
 use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::deleted_members;
@@ -64,6 +65,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             | Action::Expand { .. }
             | Action::Identify { .. }
             | Action::Restart { .. }
+            | Action::Backup(_)
             | Action::Await => {}
         }
     }
@@ -82,12 +84,33 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
         entry.protect = cluster.protect;
         if plan.purpose == PlanPurpose::Apply {
             fixed_settings::store_in_inventory(input, name, entry);
+            // A partial plan may create the members without the restore, which then stays due.
+            match cluster_restore(input, name) {
+                ClusterRestore::Due(..) => drop(entry.restoring.insert(String::new())),
+                ClusterRestore::Abandoned { is_confirmed: false } => {}
+                ClusterRestore::Abandoned { .. } | ClusterRestore::None => {
+                    drop(entry.restoring.remove(""))
+                }
+            }
         }
     }
     note_temporary_settings(&plan.steps, &mut inventory);
     note_online_settings(input, plan, &mut inventory);
     store_database_ids(input, &mut inventory);
     note_unclean_stops(input, &mut inventory);
+    inventory
+}
+
+/// Records the databases that the plan starts to restore, so that a later plan can continue them.
+pub fn with_restores(plan: &Plan, mut inventory: Inventory) -> Inventory {
+    for (cluster, database, _) in plan.restores() {
+        inventory
+            .clusters
+            .entry(cluster.to_owned())
+            .or_default()
+            .restoring
+            .insert(database.to_owned());
+    }
     inventory
 }
 

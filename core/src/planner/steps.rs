@@ -1,5 +1,6 @@
 //! Builds the steps of a plan and their dependencies.
 
+pub mod backup;
 pub mod waits;
 pub mod stateful_set;
 pub mod provision;

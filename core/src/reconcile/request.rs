@@ -6,7 +6,7 @@ use super::replan::ApplyScope;
 use crate::plan::invocation::Invocation;
 use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
-use crate::stack::Stack;
+use crate::stack::{BackupRequest, RequestedOperation, Stack};
 use crate::survey::{self, PlanError, PlanRequest, maintenance, requested};
 use crate::world::World;
 
@@ -26,6 +26,8 @@ pub enum ReconcileOperation<'a> {
     Start(Option<&'a str>),
     /// Moves all members off the named Kubernetes node.
     Vacate(&'a str),
+    /// A backup command, with its command line. `STACK` stands for the stack file.
+    Backup(&'a BackupRequest, &'a str),
 }
 
 impl ReconcileOperation<'_> {
@@ -70,6 +72,13 @@ impl ReconcileRequest<'_> {
             ReconcileOperation::Stop(address) => (maintenance::stop(stack, address)?, all),
             ReconcileOperation::Vacate(node) => {
                 (maintenance::vacate(world, stack, node).await?, all)
+            }
+            ReconcileOperation::Backup(request, command) => {
+                let requested = RequestedOperation::Backup {
+                    command: command.to_owned(),
+                    request: request.clone(),
+                };
+                (Stack { requested, ..stack.clone() }, all)
             }
             ReconcileOperation::Start(address) => (maintenance::start(stack, address)?, all),
         };

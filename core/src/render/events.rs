@@ -8,6 +8,7 @@ use super::text::{
 };
 use crate::apply::event::{StepEvent, StepEventKind};
 use crate::plan::Plan;
+use crate::plan::step::Action;
 
 /// Formats an event, wrapped at [`WIDTH`].
 pub fn line(plan: &Plan, event: &StepEvent, paint: Paint) -> String {
@@ -53,7 +54,10 @@ pub fn title(plan: &Plan, event: &StepEvent) -> String {
 
 /// True if a progress event should be printed. `Started` events are printed only for steps that wait for a condition.
 pub fn should_print(plan: &Plan, event: &StepEvent) -> bool {
-    let waits = plan.steps.get(&event.step).is_some_and(|step| step.until.waits());
+    let waits = plan
+        .steps
+        .get(&event.step)
+        .is_some_and(|step| step.until.waits() || matches!(step.action, Action::Backup(_)));
     event.kind != StepEventKind::Started || waits
 }
 

@@ -38,6 +38,7 @@ fn colour(step: &Step) -> &'static str {
         | Action::Reserve { .. }
         | Action::Relabel { .. }
         | Action::Execute { .. }
+        | Action::Backup(_)
         | Action::Expand { .. }
         | Action::Orphan { .. }
         | Action::Identify { .. }

@@ -9,6 +9,7 @@ use super::{events, outcome};
 use crate::apply::ApplyOutcome;
 use crate::apply::event::{self, StepEvent};
 use crate::apply::progress_counts::ProgressCount;
+use crate::backup::task::BackupResult;
 use crate::k8s::object::ObjectKey;
 use crate::lock::StackLock;
 use crate::plan::drift::{Drift, DriftKind};
@@ -136,6 +137,7 @@ fn step(id: &StepId, step: &Step) -> Value {
             Action::Orphan { .. } => "orphan",
             Action::Scale { .. } => "scale",
             Action::Identify { .. } => "identify",
+            Action::Backup(_) => "backup",
             Action::Await => "wait",
         },
         "address": step.action.object(),
@@ -273,4 +275,20 @@ fn line(level: &str, kind: &str, message: &str, more: Value) -> Value {
         line.extend(more);
     }
     line
+}
+
+/// The event for the result of a backup, a restore or a drill.
+pub fn backup_result(result: &BackupResult) -> Value {
+    let message = super::backups::result(result, Default::default());
+    line(
+        "info",
+        "backup",
+        &super::text::unwrap_lines(message.trim()),
+        super::backups::result_json(result),
+    )
+}
+
+/// The event that precedes each part of a drill.
+pub fn drill_part(backup: &str, part: &str) -> Value {
+    line("info", "drill", part, json!({ "backup": backup }))
 }

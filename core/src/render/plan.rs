@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 use super::paint::Paint;
 use super::sections::{drift, impact, region_impact, steps, values};
 use super::text::{NAME_MAX, WIDTH, bytes, count, escape_untrusted, truncate, wrap};
+use crate::backup::task::BackupTask;
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::observed::DatabaseScope;
 use crate::plan::{
@@ -60,8 +61,11 @@ pub fn plan(plan: &Plan, style: Style) -> String {
     text.push_str(&blocked(plan, style.paint));
     text.push_str(&notes(plan));
     text.push_str(&partial(plan));
-    text.push_str(&summary(plan, style.paint));
-    text.push_str(&impact::text(plan));
+    // A backup or a restore changes no objects, and its duration depends on data whose size is unknown.
+    if !plan.is_backup_command() {
+        text.push_str(&summary(plan, style.paint));
+        text.push_str(&impact::text(plan));
+    }
     text
 }
 
@@ -126,6 +130,13 @@ pub fn not_running_note(missing: &[String]) -> String {
 /// Returns the plan's heading, without the final colon.
 pub(super) fn heading(plan: &Plan) -> String {
     let what = match plan.purpose {
+        _ if plan.restores().next().is_some() && plan.is_backup_command() => {
+            "restore a database of stack".to_owned()
+        }
+        _ if plan.backup_actions().any(|(_, it)| it.task == BackupTask::Check) => {
+            "verify a backup of stack".to_owned()
+        }
+        _ if plan.is_backup_command() => "back up stack".to_owned(),
         PlanPurpose::Apply | PlanPurpose::Destroy | PlanPurpose::Refresh => {
             format!("{} stack", plan.purpose.command())
         }

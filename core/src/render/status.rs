@@ -304,6 +304,7 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
         let spread = stack.clusters.get(&cluster.database.cluster).and_then(|it| it.spread);
         let deployment = Deployment::observe(observed, &cluster.database);
         reasons.extend(deployment.map(|it| tolerance::text(&it, spread)));
+        reasons.push_str(&super::backups::status(stack, observed, &cluster.database.cluster));
         if !reasons.is_empty() {
             text.push('\n');
             text.push_str(&reasons);
@@ -357,6 +358,7 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
         "lock": lock(stack, observed).as_ref().map(super::json::lock),
         "clusters": clusters.collect::<serde_json::Map<String, Value>>(),
         "notes": interference_warnings(stack, desired, observed),
+        "backups": super::backups::status_json(stack, observed),
         "warnings": advice::warnings(stack, observed),
     })
 }

@@ -223,6 +223,9 @@ impl Stack {
             cluster.name = original_name(renames, &ResourceAddress::cluster(name));
             cluster.name.clone()
         });
+        for backup in original.backups.values_mut() {
+            backup.cluster = original_name(renames, &ResourceAddress::cluster(&backup.cluster));
+        }
         original
     }
 

@@ -2,6 +2,7 @@
 //!
 //! A check uses only values that were read without errors, so that no problem is reported twice.
 
+mod backups;
 mod separate_volumes;
 mod exposure;
 pub mod known_settings;
@@ -69,6 +70,7 @@ fn check_all(stack: &Stack, findings: &mut ErrorLog) {
     exposure::check(stack, findings);
     metrics::check(stack, findings);
     passwords::check(stack, findings);
+    backups::check(stack, findings);
     modules::check(stack, findings);
     moved::check(stack, findings);
     moved_modules::check(stack, findings);

@@ -3,6 +3,7 @@
 //! The parser accepts only the keys in these lists. The JSON Schema for editors, `tsinfra explain` and the tables in
 //! docs/stack.md are generated from them.
 
+pub(super) mod backup;
 pub(super) mod cluster;
 pub(super) mod engine;
 pub(super) mod helm;
@@ -153,6 +154,7 @@ pub fn stack() -> Vec<Key> {
         module::MODULE,
         storage::STORAGE,
         cluster::CLUSTER,
+        backup::BACKUP,
         MOVED,
     ]
 }

@@ -1,5 +1,7 @@
 //! The validated stack model, with all defaults filled in and all names resolved.
 
+pub(super) mod backup;
+
 pub(super) mod network;
 
 mod tls;
@@ -44,6 +46,7 @@ pub struct Stack {
     pub target: Target,
     pub storage: BTreeMap<String, Tier>,
     pub clusters: BTreeMap<String, Cluster>,
+    pub backups: BTreeMap<String, backup::BackupSpec>,
     pub moved: Vec<ResourceMove>,
     pub moved_modules: Vec<ModuleMove>,
     pub inputs: InputNames,
@@ -92,6 +95,13 @@ pub enum RequestedOperation {
         command: String,
         task: Maintenance,
     },
+    Backup {
+        /// The tsinfra command that made the request, with `STACK` in place of the file name.
+        command: String,
+        request: backup::BackupRequest,
+    },
+    /// Marks the temporary stack of a drill, whose `destroy` deletes all data. Holds the command that started the drill.
+    Drill(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,7 +119,9 @@ impl RequestedOperation {
     pub fn command(&self) -> Option<&str> {
         match self {
             Self::Restart { command, .. } | Self::Repair { command, .. } => Some(command),
-            Self::Maintenance { command, .. } => Some(command),
+            Self::Maintenance { command, .. }
+            | Self::Backup { command, .. }
+            | Self::Drill(command) => Some(command),
             Self::Nothing | Self::Replace(_) | Self::FinishReplacement => None,
         }
     }
@@ -128,7 +140,13 @@ impl RequestedOperation {
 
     /// Returns whether the plan contains only the requested operation, and ignores other differences from the stack.
     pub fn ignores_changes(&self) -> bool {
-        matches!(self, Self::Repair { .. } | Self::FinishReplacement | Self::Maintenance { .. })
+        matches!(
+            self,
+            Self::Repair { .. }
+                | Self::FinishReplacement
+                | Self::Maintenance { .. }
+                | Self::Backup { .. }
+        )
     }
 }
 
@@ -288,6 +306,8 @@ pub struct Cluster {
     pub expose: Expose,
     pub metrics: Option<network::Metrics>,
     pub network_policy: Option<network::AllowedSources>,
+    /// The backup from which the cluster starts, if it is new.
+    pub restore: Option<backup::RestoreSource>,
 }
 
 /// A kind of failure domain.

@@ -3,6 +3,7 @@
 //! An invalid value is replaced by a placeholder and marked as invalid, so that the rest of the file can still be
 //! checked. A stack with placeholders is never returned to the caller of `stack::read`.
 
+mod backup;
 mod cluster;
 mod identity;
 mod moved;
@@ -55,9 +56,17 @@ pub(super) fn read<'t>(entries: &'t DeTable<'t>, findings: &mut ErrorLog) -> Sta
             stack.storage.insert(name.clone(), storage::read(name, &tier, findings));
         }
     }
+    if let Some(backups) = root.get("backup", findings) {
+        for (name, backup) in backups.named_entries(findings) {
+            stack.backups.insert(name.clone(), backup::read(name, &backup, findings));
+        }
+    }
     if let Some(clusters) = root.get("cluster", findings) {
         for (name, cluster) in clusters.named_entries(findings) {
-            stack.clusters.insert(name.clone(), cluster::read(name, &cluster, findings));
+            let mut read = cluster::read(name.clone(), &cluster, findings);
+            let restore = cluster.get("restore", findings);
+            read.restore = restore.and_then(|value| backup::read_restore(&value, &stack, findings));
+            stack.clusters.insert(name, read);
         }
     }
     if let Some(entries) = root.get("moved", findings) {
@@ -79,6 +88,7 @@ fn read_header(root: &TomlTable<'_>, findings: &mut ErrorLog) -> Stack {
         target: Target::Sandbox,
         storage: Default::default(),
         clusters: Default::default(),
+        backups: Default::default(),
         moved: Vec::new(),
         moved_modules: Vec::new(),
         inputs: Default::default(),

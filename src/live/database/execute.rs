@@ -1,5 +1,7 @@
 //! Sends a change to a database at most once, after checking that the member responds and that its cluster has quorum.
 
+pub(super) mod data;
+
 use std::cell::Cell;
 use std::time::Duration;
 

@@ -15,15 +15,20 @@ const ATTEMPTS_MAX: usize = 64;
 
 /// Returns the manifest of a Secret, with `user` and a random password as its data.
 pub(crate) fn with_password(manifest: &Value, user: &str) -> Result<Value, String> {
-    let password = generate()
-        .ok_or("cannot generate a password: the system's random number generator failed")?;
+    let password = generate()?;
     let mut manifest = manifest.clone();
     manifest["data"] =
         json!({ "user": STANDARD.encode(user), "password": STANDARD.encode(password) });
     Ok(manifest)
 }
 
-fn generate() -> Option<String> {
+pub(crate) fn generate() -> Result<String, String> {
+    draw().ok_or_else(|| {
+        "cannot generate a password: the system's random number generator failed".to_owned()
+    })
+}
+
+fn draw() -> Option<String> {
     let random = rustls::crypto::ring::default_provider().secure_random;
     for _ in 0..ATTEMPTS_MAX {
         let mut bytes = [0; 16 * LENGTH];
@@ -53,7 +58,7 @@ mod tests {
 
     #[test]
     fn passwords_differ_and_suit_every_engine() {
-        let passwords: BTreeSet<String> = (0..500).filter_map(|_| generate()).collect();
+        let passwords: BTreeSet<String> = (0..500).filter_map(|_| draw()).collect();
         assert_eq!(passwords.len(), 500);
         for password in &passwords {
             assert!(password.len() == LENGTH && password.contains(|it: char| it.is_ascii_digit()));

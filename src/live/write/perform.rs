@@ -101,7 +101,8 @@ pub(crate) async fn perform(
         Action::ForceDeletePod { pod, uid } => remove(api, pod, uid, GracePeriod::None).await,
         Action::DeleteEmptySet { object, uid } => delete_empty_stateful_set(api, object, uid).await,
         Action::Orphan { object, uid, generation } => orphan(api, object, uid, *generation).await,
-        Action::Await => Ok(()),
+        // The executor runs a backup task through other requests.
+        Action::Backup(_) | Action::Await => Ok(()),
     };
     performed.map(|()| None)
 }

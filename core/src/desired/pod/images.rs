@@ -74,6 +74,14 @@ pub fn of_stack(stack: &Stack) -> BTreeMap<String, StackImage> {
             }
         }
     }
+    for backup in stack.backups.values() {
+        add(&backup.repository.image, backup.address());
+    }
+    for cluster in stack.clusters.values() {
+        cluster.restore.iter().for_each(|it| {
+            add(&it.repository.image, stack.cluster_address(&cluster.name).to_string())
+        });
+    }
     let has_jobs = |tier: &&Tier| tier.prepare.is_some() || tier.recycle == Recycle::Scrub;
     for tier in stack.storage.values().filter(has_jobs) {
         add(&stack.helper_image, stack.tier_address(&tier.name).to_string());

@@ -12,6 +12,7 @@ view! {
     ClaimView {
         volume_name: Option<&'a str> = "/spec/volumeName",
         class_name: Option<&'a str> = "/spec/storageClassName",
+        access_modes: ListItems<'a, &'a Value> = "/spec/accessModes",
         request: Option<&'a str> = REQUEST,
         phase: Option<&'a str> = "/status/phase",
         capacity: Option<&'a str> = "/status/capacity/storage",

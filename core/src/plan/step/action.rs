@@ -4,6 +4,7 @@ use db_engine::statement::Statement;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::backup::task::BackupAction;
 use crate::k8s::object::{Kind, Labels, ObjectKey};
 use crate::observed::DatabaseScope;
 use crate::plan::actions::labels::Relabeling;
@@ -175,6 +176,8 @@ pub enum Action {
         /// The PVCs to annotate, each with the address under which the database lists the PVC's member.
         claims: ClaimOwners,
     },
+    /// Run one task of a backup or a restore. The executor performs it through several requests.
+    Backup(Box<BackupAction>),
     Await,
 }
 
@@ -199,7 +202,7 @@ impl Action {
             | Self::Purge { volume: object, .. }
             | Self::ResumeJob { job: object, .. }
             | Self::DeleteCompletedJob { job: object, .. } => Some(object),
-            Self::Await => None,
+            Self::Backup(_) | Self::Await => None,
         }
     }
 
@@ -218,7 +221,7 @@ impl Action {
             | Self::Expand { claim: object, .. } => kind_rank(object.kind),
             Self::Await => 100,
             Self::Identify { .. } => 110,
-            Self::Execute { .. } => 120,
+            Self::Execute { .. } | Self::Backup(_) => 120,
             Self::Hold { .. } => 150,
             // Helper Jobs are deleted as soon as they complete.
             Self::ResumeJob { job, .. } | Self::DeleteCompletedJob { job, .. } => {

@@ -51,6 +51,8 @@ pub enum StepName<'a> {
     Repaired(&'a str),
     /// Waits until a cluster's database is idle. The second field names the operation that follows.
     Idle(&'a str, &'a str),
+    /// A task of a backup or a restore. The fields are the address of the backup or the restored cluster, and the task.
+    Backup(&'a str, &'a str),
     AddMember(&'a ObjectKey),
     /// Drains and decommissions the member in a pod.
     Drain(&'a str),
@@ -129,6 +131,7 @@ impl From<StepName<'_>> for StepId {
             StepName::RollWalOn(cluster, pod) => format!("tell/{cluster}/wal/roll/{pod}"),
             StepName::ResetWalOn(cluster, pod) => format!("tell/{cluster}/wal/reset/{pod}"),
             StepName::SetOnline(cluster, pod) => format!("tell/{cluster}/settings/{pod}"),
+            StepName::Backup(address, task) => format!("backup/{address}/{task}"),
             StepName::Repaired(cluster) => format!("repaired/{cluster}"),
             StepName::Idle(cluster, before) => format!("quiet/{cluster}/{before}"),
             StepName::AddMember(pod) => object_id("admit", pod),

@@ -3,6 +3,7 @@
 pub mod certificates;
 pub mod database;
 pub mod locations;
+pub mod restores;
 pub mod versions;
 pub mod remaining_members;
 pub mod regions;

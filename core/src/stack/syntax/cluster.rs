@@ -135,6 +135,7 @@ fn placeholder(name: String) -> Cluster {
         voters: 0,
         metrics: None,
         network_policy: None,
+        restore: None,
         databases: BTreeMap::new(),
         settings: BTreeMap::new(),
         secret_settings: BTreeMap::new(),

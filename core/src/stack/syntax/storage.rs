@@ -183,7 +183,7 @@ pub(super) fn read_paths(value: &Value<'_>, findings: &mut ErrorLog) -> Vec<Stri
 }
 
 /// Reads a directory on a node, and strips any trailing `/`.
-fn read_path(value: &Value<'_>, findings: &mut ErrorLog) -> Option<String> {
+pub(super) fn read_path(value: &Value<'_>, findings: &mut ErrorLog) -> Option<String> {
     let path = value.validated_text("volume directory", validate_directory, PATH_HELP, findings)?;
     Some(path.trim_end_matches('/').to_owned())
 }

@@ -40,7 +40,7 @@ pub(crate) fn describe_action(action: &Action) -> String {
         Action::Orphan { object, .. } => format!("orphan {object}"),
         Action::Scale { object, to, .. } => format!("scale {object} to {to}"),
         Action::Identify { set, .. } => format!("label the claims of {set}"),
-        Action::Await => "wait".to_owned(),
+        Action::Backup(_) | Action::Await => "wait".to_owned(),
     }
 }
 

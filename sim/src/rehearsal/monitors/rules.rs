@@ -147,6 +147,7 @@ impl SafetyMonitor {
             | Action::Identify { .. }
             | Action::DeleteCompletedJob { .. }
             | Action::Restart { .. }
+            | Action::Backup(_)
             | Action::Await => {}
         }
     }

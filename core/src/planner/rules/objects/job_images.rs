@@ -14,8 +14,12 @@ pub fn report(draft: &PlanDraft) -> Findings {
         Action::Create { object, manifest } if object.kind == Kind::Job => Some(manifest),
         _ => None,
     });
-    let images: BTreeSet<&str> =
+    let mut images: BTreeSet<&str> =
         jobs.flat_map(|job| images::of_template(&job["spec"]["template"])).collect();
+    images.extend(draft.steps.all().filter_map(|(_, step)| match &step.action {
+        Action::Backup(action) => Some(action.repository.image.as_str()),
+        _ => None,
+    }));
     if !images.is_empty() {
         found.note(format!("The Jobs in this plan run {}.", Vec::from_iter(images).join(" and ")));
     }

@@ -1,0 +1,25 @@
+//! Backups as data: the catalog of a repository, manifests, retention, and the tasks and Jobs that move the files.
+//!
+//! A repository holds three kinds of restic snapshots, which their tags link to one backup: the files of each member, the manifest,
+//! and the record of each drill. A backup exists only if its manifest does.
+
+pub mod catalog;
+pub mod cache;
+pub mod retention;
+pub mod manifest;
+pub mod worker;
+pub mod restic;
+pub mod job;
+pub mod request;
+pub mod task;
+pub mod scratch;
+
+/// Converts a timestamp of [`World::timestamp`](crate::world::World::timestamp) to Unix seconds.
+pub fn unix_seconds(timestamp: &str) -> i64 {
+    timestamp.parse().map_or(0, jiff::Timestamp::as_second)
+}
+
+/// Formats Unix seconds in RFC 3339.
+pub fn format_time(seconds: i64) -> String {
+    jiff::Timestamp::from_second(seconds).map_or_else(|_| seconds.to_string(), |it| it.to_string())
+}

@@ -1,0 +1,203 @@
+//! Builds the Jobs in which restic runs.
+//!
+//! A Job has a fixed name, so only one backup or restore can use a member at a time. The Job has none of the stack's labels: it
+//! matches no Service, and an apply does not treat it as a leftover. It ends by itself if tsinfra does.
+
+use serde_json::{Map, Value, json};
+use sha2::{Digest as _, Sha256};
+
+use super::worker::{CONTAINER, SCRIPT};
+use crate::k8s::fields::hex;
+use crate::k8s::object::{ANNOTATION_CONTAINER, Kind, LABEL_HOSTNAME, ObjectKey};
+use crate::k8s::views::PodView;
+use crate::observed::LiveObject;
+use crate::stack::{Repository, is_within};
+
+/// The label of the Jobs and their pods. Its value is the stack's name.
+pub const LABEL_BACKUP: &str = "tsinfra.dev/backup-of";
+
+/// The longest time that a Job runs, and so the longest time that one backup or restore can take.
+pub const DEADLINE_SECONDS: u64 = 7 * 86_400;
+
+const VOLUME_MOUNT: &str = "/volume";
+
+/// The fields of a pod's or a container's security context that determine access to a member's files.
+const IDENTITY_FIELDS: [&str; 4] = ["runAsUser", "runAsGroup", "runAsNonRoot", "seLinuxOptions"];
+
+/// Returns the key of the Job for `subject`, which is a member's pod or the name of a repository's user.
+pub fn key(namespace: &str, subject: &str) -> ObjectKey {
+    // The hash also makes the host name unique among the users of a repository. restic removes a lock of its own host as soon as
+    // the process is gone.
+    let hash = hex(&Sha256::digest(format!("{namespace}/{subject}")));
+    let readable: String = subject.chars().take(40).collect();
+    ObjectKey::namespaced(
+        Kind::Job,
+        namespace,
+        format!("restic-{}-{}", readable.trim_end_matches('-'), &hash[..6]),
+    )
+}
+
+/// Returns the fields that a Job copies from the spec of a member's pod or pod template.
+pub fn inherited_spec(member: &Value) -> Value {
+    let (spec, container) = (&member["spec"], PodView(member).main_container().map(|it| it.0));
+    let contexts = [Some(spec), container].into_iter().flatten().map(|it| &it["securityContext"]);
+    let identity = contexts.flat_map(|context| {
+        IDENTITY_FIELDS.into_iter().filter_map(|it| Some((it.to_owned(), context.get(it)?.clone())))
+    });
+    let mut security: Map<String, Value> = identity.collect();
+    // With `fsGroup`, the kubelet would change the owner of the member's live files.
+    let groups = spec["securityContext"]["supplementalGroups"].as_array().into_iter().flatten();
+    let groups: Vec<&Value> = groups.chain(spec["securityContext"].get("fsGroup")).collect();
+    security.extend((!groups.is_empty()).then(|| ("supplementalGroups".to_owned(), json!(groups))));
+    security.extend(
+        spec["securityContext"]
+            .get("seccompProfile")
+            .map(|it| ("seccompProfile".to_owned(), it.clone())),
+    );
+    let copied = [
+        "imagePullSecrets",
+        "serviceAccountName",
+        "tolerations",
+        "nodeSelector",
+        "dnsConfig",
+        "hostAliases",
+    ];
+    let copied =
+        copied.into_iter().filter_map(|name| Some((name.to_owned(), spec.get(name)?.clone())));
+    Value::Object(copied.chain([("securityContext".to_owned(), Value::Object(security))]).collect())
+}
+
+/// Returns a Job that has access only to the repository. `inherited` is a result of [`inherited_spec`].
+pub fn for_repository(
+    job: &ObjectKey,
+    stack: &str,
+    repository: &Repository,
+    inherited: &Value,
+) -> Value {
+    let is_root = inherited["securityContext"]["runAsUser"].as_i64().unwrap_or(0) == 0
+        && inherited["securityContext"]["runAsNonRoot"] != true;
+    // As root, restic sets the owner of each restored file.
+    let capabilities: &[&str] = if is_root { &["CHOWN", "DAC_OVERRIDE", "FOWNER"] } else { &[] };
+    let options: Vec<String> =
+        repository.options.iter().map(|(name, value)| format!("-o {name}={value}")).collect();
+    let mut mounts = vec![
+        json!({ "name": "tmp", "mountPath": "/tmp" }),
+        json!({ "name": "secret", "mountPath": "/secret" }),
+    ];
+    // An optional Secret lets the script report that it is missing. Otherwise, the pod would wait for it.
+    let secret = json!({ "secretName": repository.secret, "optional": true });
+    let mut volumes = vec![
+        json!({ "name": "tmp", "emptyDir": {} }),
+        json!({ "name": "secret", "secret": secret }),
+    ];
+    if let Some(claim) = &repository.claim {
+        mounts.push(json!({ "name": "repository", "mountPath": Repository::CLAIM_MOUNT }));
+        volumes
+            .push(json!({ "name": "repository", "persistentVolumeClaim": { "claimName": claim } }));
+    }
+    let mut spec = inherited.clone();
+    spec["restartPolicy"] = json!("Never");
+    spec["hostname"] = json!(job.name);
+    spec["automountServiceAccountToken"] = json!(false);
+    spec["enableServiceLinks"] = json!(false);
+    spec["volumes"] = json!(volumes);
+    spec["containers"] = json!([{
+        "name": CONTAINER,
+        "image": repository.image,
+        "command": ["sh", "-c", SCRIPT, CONTAINER, "serve"],
+        "envFrom": [{ "secretRef": { "name": repository.secret, "optional": true } }],
+        "env": [variable("RESTIC_REPOSITORY", &repository.location), variable("OPTIONS", &options.join(" "))],
+        "resources": { "requests": { "cpu": "10m", "memory": "64Mi" }, "limits": { "cpu": "2", "memory": "2Gi" } },
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "securityContext": {
+            "allowPrivilegeEscalation": false,
+            "readOnlyRootFilesystem": true,
+            "capabilities": { "drop": ["ALL"], "add": capabilities },
+        },
+        "volumeMounts": mounts,
+    }]);
+    let metadata = json!({
+        "labels": { LABEL_BACKUP: stack, "sidecar.istio.io/inject": "false" },
+        "annotations": { ANNOTATION_CONTAINER: CONTAINER, "linkerd.io/inject": "disabled" },
+    });
+    json!({
+        "apiVersion": Kind::Job.api_version(),
+        "kind": Kind::Job.as_str(),
+        "metadata": { "name": job.name, "namespace": job.namespace, "labels": { LABEL_BACKUP: stack } },
+        "spec": {
+            "backoffLimit": 0,
+            "activeDeadlineSeconds": DEADLINE_SECONDS,
+            // A finished pod would keep the member's PVC from being deleted.
+            "ttlSecondsAfterFinished": 10,
+            "template": { "metadata": metadata, "spec": spec },
+        },
+    })
+}
+
+/// Kubernetes expands `$(NAME)` in a value, and `$$` stands for `$`.
+fn variable(name: &str, value: &str) -> Value {
+    json!({ "name": name, "value": value.replace('$', "$$") })
+}
+
+/// The volume of a member that contains a directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StagingVolume {
+    pub claim: String,
+    sub_path: Option<String>,
+    /// The directory's path below the mount point, with a leading `/`.
+    relative: String,
+}
+
+impl StagingVolume {
+    pub fn find(pod: &Value, directory: &str) -> Option<Self> {
+        let mounts = PodView(pod).main_container()?.0["volumeMounts"].as_array()?.iter();
+        let mounts = mounts
+            .filter_map(|mount| Some((mount["mountPath"].as_str()?.trim_end_matches('/'), mount)));
+        let (path, mount) = mounts
+            .filter(|(path, _)| is_within(path, directory))
+            .max_by_key(|(path, _)| path.len())?;
+        let volume = PodView(pod).volumes().find(|volume| volume.0["name"] == mount["name"])?;
+        let sub_path = mount["subPath"].as_str().map(str::to_owned);
+        Some(Self {
+            claim: volume.claim_name()?.to_owned(),
+            sub_path,
+            relative: directory[path.len()..].to_owned(),
+        })
+    }
+}
+
+/// Returns a Job that runs beside a member, and mounts its volume. The member's pod owns the Job, so the Job never keeps the volume
+/// from a member that moves or is removed.
+pub fn for_member(
+    job: &ObjectKey,
+    stack: &str,
+    repository: &Repository,
+    (pod, volume): (&LiveObject, &StagingVolume),
+) -> Value {
+    let mut manifest = for_repository(job, stack, repository, &inherited_spec(&pod.value));
+    let name = &pod.value["metadata"]["name"];
+    manifest["metadata"]["ownerReferences"] =
+        json!([{ "apiVersion": "v1", "kind": "Pod", "name": name, "uid": pod.uid() }]);
+    let spec = &mut manifest["spec"]["template"]["spec"];
+    let beside = json!({ "labelSelector": { "matchLabels": { "statefulset.kubernetes.io/pod-name": name } }, "topologyKey": LABEL_HOSTNAME });
+    spec["affinity"] =
+        json!({ "podAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [beside] } });
+    spec["tolerations"] = json!([{ "operator": "Exists" }]);
+    let push = |list: &mut Value, item: Value| {
+        list.as_array_mut().into_iter().for_each(|it| it.push(item.clone()))
+    };
+    push(
+        &mut spec["volumes"],
+        json!({ "name": "member", "persistentVolumeClaim": { "claimName": volume.claim } }),
+    );
+    let mut mount = json!({ "name": "member", "mountPath": VOLUME_MOUNT });
+    if let Some(sub_path) = &volume.sub_path {
+        mount["subPath"] = json!(sub_path);
+    }
+    push(&mut spec["containers"][0]["volumeMounts"], mount);
+    push(
+        &mut spec["containers"][0]["env"],
+        variable("STAGING", &format!("{VOLUME_MOUNT}{}", volume.relative)),
+    );
+    manifest
+}

@@ -1,0 +1,123 @@
+//! The manifest of a backup: everything that a restore needs apart from the files. It is stored as compressed JSON.
+
+use std::collections::BTreeMap;
+use std::io::Read as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use db_engine::backup::fingerprint::StableFingerprint;
+use db_engine::backup::{Definitions, ExportUnit, TimeRange};
+use db_engine::cluster::EngineKind;
+use flate2::Compression;
+use flate2::read::{GzDecoder, GzEncoder};
+use serde::{Deserialize, Serialize};
+
+use super::catalog::BackupSummary;
+use crate::sealed::Format;
+
+/// A manifest with a different major version is rejected. Unknown fields of a later minor version are ignored.
+pub const MANIFEST_FORMAT: Format = Format { major: 1, minor: 0 };
+
+/// The limit for an uncompressed manifest. A series takes about 700 bytes, including its fingerprints.
+pub const MANIFEST_BYTES_MAX: u64 = 1 << 30;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BackupManifest {
+    pub format: Format,
+    pub backup: BackupSummary,
+    pub cluster: String,
+    pub engine: EngineKind,
+    /// The database's version.
+    pub version: String,
+    pub tsinfra: String,
+    /// What the backup does not contain is listed in `definitions.omitted`.
+    pub definitions: Definitions,
+    /// The files of each member, by the member's address.
+    pub members: BTreeMap<String, MemberFiles>,
+    /// The fingerprints of each database. The end of the last range is the database's cut-off time.
+    pub fingerprints: BTreeMap<String, Vec<RangeFingerprint>>,
+    /// True if the replicas may have differed. The backup then has all replicas, and a restore can have more rows than the source
+    /// reported.
+    pub has_every_replica: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberFiles {
+    /// The ID of the restic snapshot. It is also the files' checksum: the SHA-256 at the root of restic's hash tree.
+    pub snapshot: String,
+    pub files: u64,
+    pub bytes: u64,
+    /// The bytes that the upload added to the repository, before compression.
+    pub added_bytes: u64,
+    pub units: Vec<ExportUnit>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RangeFingerprint {
+    pub range: TimeRange,
+    #[serde(flatten)]
+    pub stable: StableFingerprint,
+}
+
+impl BackupManifest {
+    /// Returns the compressed manifest in Base64.
+    ///
+    /// # Errors
+    /// The manifest is too large to be read again.
+    pub fn encode(&self) -> Result<String, String> {
+        let json = serde_json::to_vec(self).map_err(|error| error.to_string())?;
+        if json.len() as u64 > MANIFEST_BYTES_MAX {
+            return Err(format!(
+                "the manifest exceeds {MANIFEST_BYTES_MAX} bytes, because the cluster has too many series"
+            ));
+        }
+        let mut compressed = Vec::new();
+        let read =
+            GzEncoder::new(json.as_slice(), Compression::fast()).read_to_end(&mut compressed);
+        read.map(|_| STANDARD.encode(compressed)).map_err(|error| error.to_string())
+    }
+
+    /// Reverses [`Self::encode`]. Line breaks are ignored.
+    ///
+    /// # Errors
+    /// Why the manifest is unreadable, as a clause.
+    pub fn decode(text: &str) -> Result<Self, String> {
+        #[derive(Deserialize)]
+        struct Versioned {
+            format: Format,
+        }
+        let invalid =
+            |error: &dyn std::fmt::Display| format!("the backup's manifest is corrupt: {error}");
+        let compressed =
+            STANDARD.decode(text.replace(['\n', '\r'], "")).map_err(|it| invalid(&it))?;
+        let mut json = Vec::new();
+        let read =
+            GzDecoder::new(compressed.as_slice()).take(MANIFEST_BYTES_MAX).read_to_end(&mut json);
+        read.map_err(|it| invalid(&it))?;
+        let Versioned { format } = serde_json::from_slice(&json).map_err(|it| invalid(&it))?;
+        if format.major != MANIFEST_FORMAT.major {
+            return Err(format!(
+                "the backup's manifest has format {format}. Upgrade tsinfra to restore this backup"
+            ));
+        }
+        let manifest: Self = serde_json::from_slice(&json).map_err(|it| invalid(&it))?;
+        // These names become paths and arguments in a pod.
+        let is_plain = |name: &str| {
+            name.starts_with(|it: char| it.is_ascii_alphanumeric())
+                && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-')
+        };
+        let is_valid = |files: &MemberFiles| {
+            is_plain(&files.snapshot) && files.units.iter().all(|it| is_plain(&it.directory))
+        };
+        match manifest.members.values().all(is_valid) {
+            true => Ok(manifest),
+            false => Err(invalid(&"it has an invalid snapshot ID or directory")),
+        }
+    }
+
+    /// Returns the number of values that a restore compares, and the number that changed during the backup.
+    pub fn counts(&self) -> (u64, u64) {
+        let counts = self.fingerprints.values().flatten().map(|it| it.stable.counts());
+        counts.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
+    }
+}

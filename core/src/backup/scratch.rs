@@ -1,0 +1,85 @@
+//! Derives the temporary stack of a drill: a copy of one cluster that shares no object and no volume with the original.
+//!
+//! The stack is in the original's namespace, because a pod can use only the Secrets and PVCs of its own namespace.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sha2::{Digest as _, Sha256};
+
+use crate::k8s::fields::hex;
+use crate::stack::{
+    AllowedSources, BackupSpec, Cluster, LocalVolume, PrepareMode, RequestedOperation, Stack, Tier,
+    TierKind, TlsSource,
+};
+
+/// Returns the stack that restores the backup `id`, or the newest backup, into a copy of `cluster`.
+///
+/// # Errors
+/// The name of a local tier, if the backup has no `drill_path`.
+pub fn stack(
+    original: &Stack,
+    backup: &BackupSpec,
+    cluster: &Cluster,
+    id: Option<String>,
+) -> Result<Stack, String> {
+    let hash =
+        hex(&Sha256::digest(format!("{}/{}/{}", original.namespace, original.name, backup.name)));
+    let name = format!("drill-{}", &hash[..6]);
+    let used: BTreeSet<String> = cluster.pools.values().flat_map(|pool| pool.tiers()).collect();
+    let mut storage = BTreeMap::new();
+    for tier in original.storage.values().filter(|it| used.contains(&it.name)) {
+        let directory =
+            backup.drill_path.as_ref().map(|path| format!("{path}/{name}-{}", tier.name));
+        storage
+            .insert(tier.name.clone(), relocate(tier, directory).ok_or_else(|| tier.name.clone())?);
+    }
+    let copy = Cluster {
+        name: name.clone(),
+        protect: Some(false),
+        credentials: cluster.credentials.as_ref().map(|_| format!("{name}-root")),
+        generates_password: cluster.credentials.is_some(),
+        tls: cluster.tls.as_ref().map(|_| TlsSource::Generated(BTreeSet::new())),
+        expose: Default::default(),
+        metrics: None,
+        network_policy: cluster.network_policy.as_ref().map(|_| AllowedSources::default()),
+        restore: Some(backup.source(&original.name, id)),
+        ..cluster.clone()
+    };
+    Ok(Stack {
+        name: name.clone(),
+        storage,
+        clusters: [(name, copy)].into(),
+        backups: BTreeMap::new(),
+        output_hosts: Default::default(),
+        moved: Vec::new(),
+        moved_modules: Vec::new(),
+        inputs: Default::default(),
+        modules: Default::default(),
+        renames: Default::default(),
+        names: Default::default(),
+        requested: RequestedOperation::Drill(format!("drill STACK {}", backup.name)),
+        ..original.clone()
+    })
+}
+
+/// Moves the volumes of a local tier to new directories, which start with `directory`.
+fn relocate(tier: &Tier, directory: Option<String>) -> Option<Tier> {
+    let kind = match tier.kind.clone() {
+        TierKind::Csi { .. } | TierKind::CsiClass { .. } => return Some(tier.clone()),
+        TierKind::Local(volumes) => {
+            let directory = directory?;
+            let moved = volumes
+                .into_iter()
+                .enumerate()
+                .map(|(at, it)| LocalVolume { path: format!("{directory}-{at}"), ..it });
+            TierKind::Local(moved.collect())
+        }
+        TierKind::LocalOnNodes { labels, per_node, capacity, .. } => TierKind::LocalOnNodes {
+            labels,
+            path: format!("{}-{{index}}", directory?),
+            per_node,
+            capacity,
+        },
+    };
+    Some(Tier { kind, prepare: Some(PrepareMode::Create), ..tier.clone() })
+}

@@ -1,0 +1,119 @@
+//! The actions of backup and restore steps. The steps of one cluster run in sequence, and each passes its results to the next.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::catalog::BackupSummary;
+use crate::observed::DatabaseScope;
+use crate::stack::{DatabaseRestore, Repository, RestoreSource, Retention};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BackupAction {
+    pub database: DatabaseScope,
+    pub repository: Repository,
+    pub task: BackupTask,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum BackupTask {
+    /// Starts the Jobs, opens the repository and lists its backups. With `create`, initializes a missing repository.
+    Open { jobs: JobPlacement, create: bool },
+    /// Reads the definitions, and fingerprints the databases. `name` is that of `[backup.NAME]`.
+    Survey { name: String },
+    /// Takes the stack lock, waits for replicas to catch up, and exports the data to the members' staging directories.
+    Cut { every_replica: bool },
+    /// Uploads the staging directories, and fingerprints the databases again.
+    Upload,
+    /// Writes the manifest, which completes the backup.
+    Commit,
+    /// Deletes those of the listed backups that the policy still does not keep.
+    Expire { ids: BTreeSet<String>, keep: Retention },
+    /// Reads the manifest of the backup to restore.
+    Select { source: RestoreSource, part: Option<DatabaseRestore>, target: RestoreTarget },
+    /// Creates the definitions and loads the rows.
+    Load,
+    /// Compares the fingerprints, and creates the remaining definitions.
+    Verify,
+    /// Reads and verifies all data in the repository.
+    Check,
+    /// Stores in the repository that a drill has restored the backup `id` in `seconds`.
+    Record { id: String, seconds: u64 },
+    /// Deletes the Jobs. With `name`, first refreshes the copy of the catalog of that `[backup.NAME]`.
+    Close { name: Option<String> },
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum JobPlacement {
+    /// One Job beside each of these pods.
+    Members(Vec<String>),
+    /// One Job without a member's volume, with these fields in its pod spec.
+    Anywhere(Value),
+}
+
+/// What a restore may find in its target databases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RestoreTarget {
+    /// The databases do not exist.
+    New,
+    /// The databases have only what an interrupted run of this restore has loaded.
+    Resumed,
+    /// The database may have rows, and the user has confirmed that the restore overwrites them.
+    Existing,
+}
+
+impl BackupTask {
+    /// The task's part of a step ID.
+    pub fn word(&self) -> &'static str {
+        match self {
+            Self::Open { .. } => "open",
+            Self::Survey { .. } => "survey",
+            Self::Cut { .. } => "cut",
+            Self::Upload => "upload",
+            Self::Commit => "commit",
+            Self::Expire { .. } => "expire",
+            Self::Select { .. } => "select",
+            Self::Load => "load",
+            Self::Verify => "verify",
+            Self::Check => "check",
+            Self::Record { .. } => "record",
+            Self::Close { .. } => "close",
+        }
+    }
+
+    pub fn changes_database(&self) -> bool {
+        matches!(self, Self::Load | Self::Verify)
+    }
+}
+
+/// The result of a backup step, for the user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "result", rename_all = "snake_case")]
+pub enum BackupResult {
+    Created {
+        backup: BackupSummary,
+        added_bytes: u64,
+        /// The values that clients changed during the backup. The backup has them, but a restore cannot compare them.
+        changed_values: u64,
+        omitted: Vec<String>,
+    },
+    Deleted {
+        ids: BTreeSet<String>,
+    },
+    Restored {
+        backup: BackupSummary,
+        compared_values: u64,
+        /// The values that changed during the backup, or that have expired since.
+        skipped_values: u64,
+        /// The users, privileges and other global objects that the database rejected.
+        not_restored: Vec<String>,
+    },
+    Verified {
+        backup: BackupSummary,
+    },
+}

@@ -1,0 +1,146 @@
+//! The commands that tsinfra runs in the pod of a backup Job, and the meaning of their output.
+
+use db_engine::engine::CommandOutput;
+
+use crate::stack::Repository;
+
+/// The script of the Job's container.
+pub const SCRIPT: &str = include_str!("worker.sh");
+
+pub const CONTAINER: &str = "restic";
+
+/// The exit codes of restic, and one of [`SCRIPT`].
+pub const NO_REPOSITORY: i64 = 10;
+pub const LOCKED: i64 = 11;
+pub const WRONG_PASSWORD: i64 = 12;
+pub const NO_PASSWORD: i64 = 20;
+
+/// The most characters of restic's output that an error message quotes.
+const CAUSE_CHARS_MAX: usize = 600;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WorkerCommand {
+    /// Keeps the Job running for two more minutes. Prints restic's last progress line, and then its last error.
+    Heartbeat,
+    /// Opens the repository, and removes the locks of dead processes. With `create`, initializes a missing repository.
+    Open {
+        create: bool,
+    },
+    /// Prints the snapshots as JSON.
+    Snapshots,
+    /// Uploads the staging directory, and empties it. Prints the number of files, and then restic's summary.
+    Upload {
+        host: String,
+        tags: Vec<String>,
+    },
+    /// Replaces the contents of the staging directory with one directory of a snapshot.
+    Download {
+        snapshot: String,
+        directory: String,
+    },
+    /// Stores a document, given in Base64, as a snapshot. Prints restic's summary.
+    Write {
+        tags: Vec<String>,
+        document: String,
+    },
+    /// Prints the document of a snapshot in Base64.
+    Read {
+        snapshot: String,
+    },
+    Forget {
+        snapshots: Vec<String>,
+    },
+    Prune,
+    /// Reads and verifies all data in the repository.
+    Check,
+    /// Prints the marks, one per line. Marks are stored on the member's volume, and let an interrupted restore continue.
+    Marks,
+    Mark(String),
+    /// Removes all marks.
+    Unmark,
+}
+
+impl WorkerCommand {
+    /// Returns the arguments of [`SCRIPT`], and its standard input.
+    pub fn arguments(&self) -> (Vec<String>, &str) {
+        let words = |words: &[&str]| words.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
+        let arguments = match self {
+            Self::Heartbeat => words(&["heartbeat"]),
+            Self::Open { create } => words(&["open", if *create { "create" } else { "existing" }]),
+            Self::Snapshots => words(&["snapshots"]),
+            Self::Upload { host, tags } => words(&["upload", host, &tags.join(",")]),
+            Self::Download { snapshot, directory } => words(&["download", snapshot, directory]),
+            Self::Write { tags, document } => {
+                return (words(&["write", &tags.join(",")]), document);
+            }
+            Self::Read { snapshot } => words(&["read", snapshot]),
+            Self::Forget { snapshots } => [words(&["forget", "--"]), snapshots.clone()].concat(),
+            Self::Prune => words(&["prune"]),
+            Self::Check => words(&["check"]),
+            Self::Marks => words(&["marks"]),
+            Self::Mark(name) => words(&["mark", name]),
+            Self::Unmark => words(&["unmark"]),
+        };
+        (arguments, "")
+    }
+
+    /// Describes a failure of this command, with the fix if one is known.
+    pub fn explain(&self, output: &CommandOutput, repository: &Repository) -> String {
+        let (title, secret, cause) =
+            (repository.title(), &repository.secret, cause(&output.stderr));
+        match (output.exit_code, self) {
+            (NO_PASSWORD, _) => format!(
+                "Secret `{secret}` does not exist, or has no key `RESTIC_PASSWORD`. Create the Secret in the stack's namespace"
+            ),
+            (NO_REPOSITORY, _) => format!(
+                "{title} is not a restic repository. Check `repository`. The first `tsinfra backup` creates the repository"
+            ),
+            (WRONG_PASSWORD, _) => format!(
+                "the password in Secret `{secret}` does not open {title}. Set `RESTIC_PASSWORD` to the password of the first backup"
+            ),
+            (LOCKED, _) => format!(
+                "another restic process has locked {title}. Try again later: the lock of a dead process expires after 30 minutes. restic reported: {cause}"
+            ),
+            _ if cause.to_lowercase().contains("no space left") => format!(
+                "a disk is full. Free some space or expand the volume. restic reported: {cause}"
+            ),
+            (_, Self::Open { .. }) => format!(
+                "cannot open {title}. Check that the store is reachable, that the bucket exists, and that Secret `{secret}` has valid keys. restic reported: {cause}"
+            ),
+            (_, Self::Check) => format!(
+                "{title} is damaged or unreadable. Run `restic check --read-data` and `restic repair` on it, and take a new backup. restic reported: {cause}"
+            ),
+            (code, _) => format!("restic exited with code {code}: {cause}"),
+        }
+    }
+}
+
+/// Extracts the distinct messages at the end of a command's error output. With `--json`, restic prints its errors as JSON.
+pub fn cause(errors: &str) -> String {
+    let message = |line: &str| {
+        let json: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
+        let text = json["message"].as_str().or(json["error"]["message"].as_str()).unwrap_or(line);
+        // A retry repeats the message after a changing delay.
+        let text = text
+            .split_once(", retrying after ")
+            .and_then(|(_, rest)| rest.split_once(": "))
+            .map_or(text, |it| it.1);
+        text.trim().trim_start_matches("Fatal: ").trim_end_matches('.').to_owned()
+    };
+    let is_useful = |text: &String| {
+        !text.is_empty()
+            && !["context canceled", "signal terminated", "Terminated"]
+                .iter()
+                .any(|it| text.contains(it))
+    };
+    let mut messages: Vec<String> = Vec::new();
+    for text in errors.lines().map(message).filter(is_useful) {
+        if !messages.contains(&text) {
+            messages.push(text);
+        }
+    }
+    match messages.is_empty() {
+        true => "no response".to_owned(),
+        false => crate::wording::truncate(&messages.join("; "), CAUSE_CHARS_MAX).into_owned(),
+    }
+}

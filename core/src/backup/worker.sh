@@ -1,0 +1,100 @@
+# Runs in the container of a backup Job. `serve` is the container's process, and tsinfra executes the other commands beside it.
+# STAGING is the staging directory on the member's volume. It is unset in a Job that only accesses the repository.
+set -eu
+set -f
+set -o pipefail
+
+[ -z "${password-}" ] || export RESTIC_PASSWORD="$password"
+[ ! -e /secret/GOOGLE_APPLICATION_CREDENTIALS ] || export GOOGLE_APPLICATION_CREDENTIALS=/secret/GOOGLE_APPLICATION_CREDENTIALS
+[ ! -e /secret/ca.crt ] || export RESTIC_CACERT=/secret/ca.crt
+export RESTIC_CACHE_DIR=/tmp/cache RESTIC_PROGRESS_FPS=0.5 TMPDIR=/tmp
+restic="restic --retry-lock 1m ${OPTIONS-}"
+
+clean() {
+    [ -z "${STAGING-}" ] || rm -rf "$STAGING/files" "$STAGING/tasks"
+}
+stage() {
+    [ -z "${STAGING-}" ] || mkdir -p "$STAGING/files" "$STAGING/marks"
+}
+
+command=$1
+shift
+case $command in
+serve)
+    # The Job ends by itself if tsinfra stops sending heartbeats. restic releases its lock when it is terminated.
+    trap 'exit 0' TERM
+    trap 'if killall restic 2>/dev/null; then sleep 3; fi; clean' EXIT
+    clean
+    stage
+    date +%s >/tmp/heartbeat
+    while [ -z "$(find /tmp/heartbeat -mmin +1)" ]; do
+        sleep 5 &
+        wait "$!"
+    done
+    ;;
+heartbeat)
+    until [ -e /tmp/heartbeat ]; do sleep 0.1; done
+    touch /tmp/heartbeat
+    echo "$(tail -n 1 /tmp/progress 2>/dev/null)"
+    find /tmp/tasks -name errors -exec tail -n 1 {} + 2>/dev/null || true
+    ;;
+open)
+    [ -n "${RESTIC_PASSWORD-}" ] || exit 20
+    # `unlock` opens the repository, and removes only the locks of processes that have ended. restic would retry for 15 minutes.
+    code=0
+    timeout 30 $restic unlock || code=$?
+    [ "$code" = 10 ] && [ "$1" = create ] || exit "$code"
+    timeout 60 $restic init
+    ;;
+snapshots)
+    $restic snapshots --no-lock --json
+    ;;
+upload)
+    cd "$STAGING"
+    : >/tmp/progress
+    # restic omits the files that disappear, and reports success. A new hard link changes a file's ctime.
+    find files -type f | wc -l
+    $restic backup --json --ignore-ctime --host "$1" --tag "$2" files >/tmp/progress
+    tail -n 1 /tmp/progress
+    rm /tmp/progress
+    clean
+    ;;
+download)
+    rm -rf "$STAGING/files"
+    stage
+    $restic restore --json --verify --target "$STAGING/files/$2" "$1:files/$2" >/tmp/progress
+    rm /tmp/progress
+    # As root, restic restores the owner that the files had in the source cluster.
+    mkdir -p "$STAGING/files/$2"
+    chown -R "$(id -u)" "$STAGING/files"
+    ;;
+write)
+    # If the input ends early, `--stdin-from-command` creates no snapshot.
+    cat >/tmp/document
+    $restic backup --quiet --json --host tsinfra --tag "$1" --stdin-filename document.json.gz --stdin-from-command -- base64 -d /tmp/document
+    ;;
+read)
+    $restic dump "$1" document.json.gz | base64
+    ;;
+forget)
+    $restic forget --quiet "$@"
+    ;;
+prune)
+    $restic prune --quiet
+    ;;
+check)
+    # Without --read-data, restic does not notice changed bytes. A lock would keep backups out for hours.
+    $restic check --no-lock --read-data --quiet >&2
+    ;;
+marks)
+    ls "$STAGING/marks"
+    ;;
+mark)
+    sync
+    : >"$STAGING/marks/$1"
+    ;;
+unmark)
+    rm -rf "$STAGING/marks"
+    stage
+    ;;
+esac

@@ -1,0 +1,37 @@
+//! Queries about the backup and restore steps of a plan.
+
+use super::Plan;
+use super::step::{Action, StepId};
+use crate::backup::task::{BackupAction, BackupTask};
+
+impl Plan {
+    pub fn backup_actions(&self) -> impl Iterator<Item = (&StepId, &BackupAction)> {
+        self.steps.iter().filter_map(|(id, step)| match &step.action {
+            Action::Backup(action) => Some((id, &**action)),
+            _ => None,
+        })
+    }
+
+    /// True if the plan consists of backup steps.
+    pub fn is_backup_command(&self) -> bool {
+        !self.steps.is_empty() && self.backup_actions().count() == self.steps.len()
+    }
+
+    /// True if the plan only copies data or accesses a repository. It then runs without the stack lock.
+    pub fn only_reads_databases(&self) -> bool {
+        self.is_backup_command() && !self.backup_actions().any(|(_, it)| it.task.changes_database())
+    }
+
+    /// Returns the cluster and the target database of each restore, with the step that completes it. An empty name stands for the
+    /// whole cluster.
+    pub fn restores(&self) -> impl Iterator<Item = (&str, &str, &StepId)> {
+        self.backup_actions().filter_map(|(_, action)| {
+            let BackupTask::Select { part, .. } = &action.task else { return None };
+            let cluster = action.database.cluster.as_str();
+            let is_end =
+                |it: &BackupAction| it.task == BackupTask::Verify && it.database.cluster == cluster;
+            let (verify, _) = self.backup_actions().find(|(_, it)| is_end(it))?;
+            Some((cluster, part.as_ref().map_or("", |it| it.target.as_str()), verify))
+        })
+    }
+}

@@ -1,0 +1,8 @@
+//! The steps of backups, restores and drills.
+
+pub mod chain;
+pub mod create;
+pub mod restore;
+pub mod commands;
+pub mod safeguard;
+pub mod wipe_scratch;

@@ -1,0 +1,265 @@
+//! `tsinfra backup`, `backups` and `drill`.
+
+use std::cell::RefCell;
+
+use clap::Args;
+use serde_json::{Map, Value, json};
+
+use crate::backup::cache;
+use crate::cli::exit::{CommandError, Exit};
+use crate::cli::input::source;
+use crate::cli::options::{ConsentOptions, LockOptions, RunOptions, StackArgument, TargetOptions};
+use crate::cli::output::screen::Screen;
+use crate::cli::terminal::Terminal;
+use crate::cli::{planning, worlds};
+use crate::plan::PlanPurpose;
+use crate::plan::selection::Selection;
+use crate::reconcile::drill::{DrillError, DrillRequest};
+use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileOperation, Reconciler};
+use crate::stack::nearest::nearest;
+use crate::stack::{BackupRequest, BackupSpec, Stack, is_dns_label};
+use crate::survey::{self, StackSurvey};
+use crate::wording::escape_untrusted;
+use crate::{render, wording};
+
+pub(crate) const BACKUP_EXAMPLES: &str = "\
+Examples:
+  # Take every backup that the stack declares
+  tsinfra backup stack.toml
+
+  # Take only [backup.nightly], without a prompt
+  tsinfra backup stack.toml nightly --auto-approve
+
+Clients keep reading and writing. The plan lists the old backups that `keep` deletes. The command
+must run until the end: a backup exists only once its manifest is written.";
+
+pub(crate) const LIST_EXAMPLES: &str = "\
+Examples:
+  # List the backups, with their sizes and their last drills
+  tsinfra backups stack.toml
+
+  # Print the list as JSON
+  tsinfra backups stack.toml nightly --json
+
+A short Job reads each repository. The cluster itself does not need to exist.";
+
+pub(crate) const DRILL_EXAMPLES: &str = "\
+Examples:
+  # Restore the newest backup into a temporary cluster, compare the rows, and delete the cluster
+  tsinfra drill stack.toml
+
+  # Also try the stack's pending change, such as an upgrade, on the restored copy
+  tsinfra drill stack.toml --with-plan
+
+The copy has the size of the original, and runs in the same namespace. A successful drill is
+recorded in the repository. A drill never changes the original cluster.";
+
+#[derive(Debug, Args)]
+pub(crate) struct BackupOptions {
+    #[command(flatten)]
+    pub(crate) stack: StackArgument,
+    /// The NAME of a [backup.NAME] in the stack [default: all]
+    #[arg(value_name = "BACKUP")]
+    pub(crate) name: Option<String>,
+    #[command(flatten)]
+    pub(crate) run: RunOptions,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ListOptions {
+    #[command(flatten)]
+    pub(crate) stack: StackArgument,
+    /// The NAME of a [backup.NAME] in the stack [default: all]
+    #[arg(value_name = "BACKUP")]
+    pub(crate) name: Option<String>,
+    /// Print the list as JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DrillOptions {
+    #[command(flatten)]
+    pub(crate) shared: BackupOptions,
+    /// The ID of the backup to restore [default: the newest]
+    #[arg(long, value_name = "ID", value_parser = backup_id)]
+    pub(crate) at: Option<String>,
+    /// Restore into the current version and size, and then apply the stack's changes to the copy
+    #[arg(long)]
+    pub(crate) with_plan: bool,
+    #[command(flatten)]
+    pub(crate) consent: ConsentOptions,
+}
+
+pub(super) fn backup_id(text: &str) -> Result<String, String> {
+    is_dns_label(text)
+        .then(|| text.to_owned())
+        .ok_or_else(|| "use an ID that `tsinfra backups` lists".to_owned())
+}
+
+/// Returns the backup with this name or address, or all backups.
+pub(super) fn select<'a>(
+    stack: &'a Stack,
+    name: Option<&str>,
+) -> Result<Vec<&'a BackupSpec>, CommandError> {
+    if stack.backups.is_empty() {
+        return Err(CommandError::new(
+            "the stack declares no backup",
+            "add a `[backup.NAME]` table. `tsinfra explain backup` lists its keys",
+        ));
+    }
+    let Some(name) = name.map(|it| it.trim_start_matches("backup.")) else {
+        return Ok(stack.backups.values().collect());
+    };
+    stack.backups.get(name).map(|it| vec![it]).ok_or_else(|| {
+        let names: Vec<&str> = stack.backups.keys().map(String::as_str).collect();
+        let help = match nearest(name, names.iter().copied()) {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => format!("the stack declares {}", wording::summarize_names(&names)),
+        };
+        CommandError::new(format!("the stack has no backup `{}`", escape_untrusted(name)), help)
+    })
+}
+
+fn names(backups: &[&BackupSpec]) -> Vec<String> {
+    backups.iter().map(|it| it.name.clone()).collect()
+}
+
+pub(crate) fn backup(
+    options: &BackupOptions,
+    target: &TargetOptions,
+    screen: &Screen,
+) -> Result<Exit, CommandError> {
+    let terminal = Terminal::new(&options.run, screen);
+    terminal.require_approval_for_json()?;
+    let source = source::stack(&options.stack.stack, target)?;
+    let names = names(&select(&source.stack, options.name.as_deref())?);
+    let command = if options.name.is_some() {
+        format!("backup STACK {}", names.concat())
+    } else {
+        "backup STACK".to_owned()
+    };
+    let operation = ReconcileOperation::Backup(&BackupRequest::Create(names), &command);
+    Ok(terminal.reconcile(&source, PlanPurpose::Apply, &[], operation)?.1)
+}
+
+pub(crate) fn list(
+    options: &ListOptions,
+    target: &TargetOptions,
+    screen: &Screen,
+) -> Result<Exit, CommandError> {
+    let source = source::stack(&options.stack.stack, target)?;
+    let names = names(&select(&source.stack, options.name.as_deref())?);
+    let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?;
+    let (request, problems) = (BackupRequest::List(names.clone()), RefCell::new(Vec::new()));
+    let request = planning::request(
+        &source,
+        PlanPurpose::Apply,
+        &[],
+        ReconcileOperation::Backup(&request, "backups STACK"),
+    );
+    let on_event = |event: ReconcileEvent<'_>| match event {
+        ReconcileEvent::Planned(plan) => problems
+            .borrow_mut()
+            .extend(plan.refusals.iter().map(|it| format!("{}; {}", it.reason, it.help))),
+        ReconcileEvent::Applied { plan, outcome, .. } => {
+            problems.borrow_mut().extend(render::outcome::reasons(plan, outcome))
+        }
+        _ => {}
+    };
+    let run = RunOptions {
+        auto_approve: true,
+        json: options.json,
+        lock: LockOptions { patience: Default::default() },
+    };
+    let StackSurvey { stack, observed, .. } =
+        Terminal::new(&run, screen).drive(&world, async |reconciler| {
+            let end = Reconciler { on_event: &on_event, ..reconciler }
+                .run(&request)
+                .await
+                .map_err(|it| planning::failure(&source, it))?
+                .1;
+            match end {
+                ReconcileEnd::Complete => Ok(survey::observe(&world, &source.stack, |_| ()).await?),
+                _ => Err(CommandError::without_help(format!(
+                    "cannot list the backups: {}",
+                    problems.borrow().join(". ")
+                ))),
+            }
+        })??;
+    let selected = stack.backups.values().filter(|it| names.contains(&it.name));
+    if options.json {
+        let entry = |it: &BackupSpec| {
+            (
+                it.name.clone(),
+                cache::read(&stack, &observed, it)
+                    .iter()
+                    .map(render::backups::summary_json)
+                    .collect(),
+            )
+        };
+        screen.json_pretty(&json!({ "format_version": render::json::FORMAT_VERSION, "backups": selected.map(entry).collect::<Map<String, Value>>() }));
+    } else {
+        screen.print(
+            &selected
+                .map(|it| render::backups::table(&stack, &observed, it))
+                .collect::<Vec<_>>()
+                .join("\n"),
+        );
+    }
+    Ok(Exit::Success)
+}
+
+pub(crate) fn drill(
+    options: &DrillOptions,
+    target: &TargetOptions,
+    screen: &Screen,
+) -> Result<Exit, CommandError> {
+    let (shared, json) = (&options.shared, options.shared.run.json);
+    let terminal = Terminal::new(&shared.run, screen);
+    terminal.require_approval_for_json()?;
+    let source = source::stack(&shared.stack.stack, target)?;
+    let backups = select(&source.stack, shared.name.as_deref())?;
+    let id = options.at.clone().filter(|it| it != "latest");
+    if id.is_some() && backups.len() > 1 {
+        return Err(CommandError::new(
+            "--at needs the name of a backup",
+            "add the NAME of a `[backup.NAME]` after the stack file",
+        ));
+    }
+    let (world, all) = (
+        worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?,
+        Selection::default(),
+    );
+    let original = planning::request(
+        &source,
+        PlanPurpose::Apply,
+        &options.consent.addresses,
+        ReconcileOperation::Converge(&all),
+    );
+    for backup in backups {
+        let announce = |part: &str| match json {
+            true => screen.json_line(&render::json::drill_part(&backup.name, part)),
+            false => screen.print(&format!("\nDrill of {}: {part}\n\n", backup.address())),
+        };
+        let request = DrillRequest { backup, id: id.clone(), with_plan: options.with_plan };
+        let end = terminal.drive(&world, async |reconciler| {
+            reconciler.drill(&original, &request, &announce).await
+        })?;
+        let end = end.map_err(|error| match error {
+            DrillError::Plan(error) => planning::failure(&source, error),
+            DrillError::NoDrillPath(_) => CommandError::new(
+                error.to_string(),
+                format!("set `drill_path` in `[{}]` to a directory on the nodes", backup.address()),
+            ),
+        })?;
+        if end != ReconcileEnd::Complete {
+            screen.note(&format!(
+                "The drill of {} has failed, so the backup is not recorded as verified.",
+                backup.address()
+            ));
+            return Ok(end.into());
+        }
+    }
+    Ok(Exit::Success)
+}

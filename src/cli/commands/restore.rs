@@ -1,0 +1,158 @@
+//! `tsinfra restore`: restores one database, or a time range of it, beside the live data.
+
+use clap::Args;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+
+use super::backup::{backup_id, select};
+use crate::backup::format_time;
+use crate::cli::exit::{CommandError, Exit};
+use crate::cli::input::source;
+use crate::cli::options::{ConsentOptions, RunOptions, TargetOptions};
+use crate::cli::output::screen::Screen;
+use crate::cli::terminal::Terminal;
+use crate::plan::PlanPurpose;
+use crate::plan::invocation::quoted;
+use crate::reconcile::ReconcileOperation;
+use crate::stack::{BackupRequest, BackupSpec, DatabaseRestore, Stack};
+use crate::wording::{escape_untrusted, summarize_names};
+
+pub(crate) const EXAMPLES: &str = "\
+Examples:
+  # Restore a database that was dropped
+  tsinfra restore stack.toml history --database meters
+
+  # Restore one week of a database under a new name
+  tsinfra restore stack.toml history --database meters --from 2026-03-01 --to 2026-03-08 \\
+    --as meters_march
+
+The restored rows are compared with the backup's fingerprints. An existing database is overwritten
+only with --consent. To continue an interrupted restore, run the same command again. To restore a
+whole cluster, see `tsinfra explain cluster.restore`.";
+
+#[derive(Debug, Args)]
+pub(crate) struct RestoreOptions {
+    /// Path to the stack file
+    #[arg(value_name = "STACK")]
+    pub(crate) stack: std::path::PathBuf,
+    /// The cluster that receives the database
+    #[arg(value_name = "CLUSTER")]
+    pub(crate) cluster: String,
+    /// The database's name in the backup
+    #[arg(long, value_name = "NAME", value_parser = database_name)]
+    pub(crate) database: String,
+    /// The name under which to restore the database [default: its own]
+    #[arg(long = "as", value_name = "NAME", value_parser = database_name)]
+    pub(crate) target: Option<String>,
+    /// Restore only the rows from this time on. A time without an offset is in UTC
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub(crate) from: Option<i64>,
+    /// Restore only the rows before this time
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub(crate) to: Option<i64>,
+    /// The NAME of the [backup.NAME] to read [default: the one of the cluster]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) backup: Option<String>,
+    /// The ID of the backup to restore [default: the newest]
+    #[arg(long, value_name = "ID", value_parser = backup_id)]
+    pub(crate) at: Option<String>,
+    #[command(flatten)]
+    pub(crate) run: RunOptions,
+    #[command(flatten)]
+    pub(crate) consent: ConsentOptions,
+}
+
+/// The longest database name of any engine.
+const NAME_MAX: usize = 256;
+
+fn database_name(text: &str) -> Result<String, String> {
+    let is_valid = (1..=NAME_MAX).contains(&text.len()) && !text.contains(char::is_control);
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or_else(|| format!("use 1 to {NAME_MAX} printable characters"))
+}
+
+fn time(text: &str) -> Result<i64, String> {
+    let in_utc = || text.parse::<DateTime>().and_then(|it| TimeZone::UTC.to_timestamp(it));
+    let time = text.parse::<jiff::Timestamp>().or_else(|_| in_utc());
+    let time = time.ok().filter(|it| it.subsec_nanosecond() == 0);
+    time.map(jiff::Timestamp::as_second).ok_or_else(|| {
+        "use a date or a time in whole seconds, such as 2026-03-01 or 2026-03-01T08:00:00+08:00"
+            .to_owned()
+    })
+}
+
+pub(crate) fn run(
+    options: &RestoreOptions,
+    target: &TargetOptions,
+    screen: &Screen,
+) -> Result<Exit, CommandError> {
+    let terminal = Terminal::new(&options.run, screen);
+    terminal.require_approval_for_json()?;
+    let RestoreOptions { from, to, .. } = *options;
+    if from.zip(to).is_some_and(|(from, to)| from >= to) {
+        return Err(CommandError::new(
+            "the time range is empty",
+            "set --to to a time after --from. The range excludes --to",
+        ));
+    }
+    let source = source::stack(&options.stack, target)?;
+    let cluster = options.cluster.trim_start_matches("cluster.").to_owned();
+    let backup = find_backup(&source.stack, &cluster, options.backup.as_deref())?;
+    let (database, id) = (options.database.clone(), options.at.clone().filter(|it| it != "latest"));
+    let flags = [
+        ("database", Some(database.clone())),
+        ("as", options.target.clone()),
+        ("from", from.map(format_time)),
+        ("to", to.map(format_time)),
+        ("backup", options.backup.clone()),
+        ("at", id.clone()),
+    ];
+    let flags = flags
+        .into_iter()
+        .filter_map(|(flag, value)| Some(format!(" --{flag} {}", quoted(&value?))));
+    let command = format!("restore STACK {cluster}{}", flags.collect::<String>());
+    let part = DatabaseRestore {
+        target: options.target.clone().unwrap_or(database.clone()),
+        database,
+        from,
+        to,
+    };
+    let request = BackupRequest::Restore {
+        cluster,
+        source: Box::new(backup.source(&source.stack.name, id)),
+        part,
+    };
+    let operation = ReconcileOperation::Backup(&request, &command);
+    Ok(terminal.reconcile(&source, PlanPurpose::Apply, &options.consent.addresses, operation)?.1)
+}
+
+fn find_backup<'a>(
+    stack: &'a Stack,
+    cluster: &str,
+    name: Option<&str>,
+) -> Result<&'a BackupSpec, CommandError> {
+    if !stack.clusters.contains_key(cluster) {
+        let names: Vec<&str> = stack.clusters.keys().map(String::as_str).collect();
+        let message = format!("the stack has no cluster `{}`", escape_untrusted(cluster));
+        return Err(CommandError::new(
+            message,
+            format!("the stack declares {}", summarize_names(&names)),
+        ));
+    }
+    let all = select(stack, name)?;
+    let own: Vec<&BackupSpec> =
+        all.iter().copied().filter(|it| name.is_some() || it.cluster == cluster).collect();
+    let [backup] = own[..] else {
+        let names: Vec<&str> = all.iter().map(|it| it.name.as_str()).collect();
+        let message = format!(
+            "cluster `{cluster}` has {}",
+            if own.is_empty() { "no backup" } else { "several backups" }
+        );
+        return Err(CommandError::new(
+            message,
+            format!("choose one with --backup: {}", summarize_names(&names)),
+        ));
+    };
+    Ok(backup)
+}

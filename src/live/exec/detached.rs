@@ -1,0 +1,113 @@
+//! Runs a command in a pod for as long as it takes. A proxy may close an idle connection within a minute, so the command runs in the
+//! background of its container, and short requests poll it.
+
+use std::time::Duration;
+
+use db_engine::engine::CommandOutput;
+use tokio::time::{sleep, timeout};
+
+use super::run_argv;
+use crate::k8s::object::ObjectKey;
+use crate::live::client::request::ApiClient;
+
+pub(in crate::live) const SCRIPT: &str = include_str!("detached.sh");
+
+/// The timeout of one request. The script waits for up to 5 s, and a part of the output has 4 MiB.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The consecutive failed polls that end a command, and the pause after each.
+const FAILURES_MAX: u32 = 4;
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+const PART_BYTES: u64 = 4 << 20;
+
+/// The limit for a command's output. The largest output is the manifest of a backup.
+const OUTPUT_BYTES_MAX: u64 = 512 << 20;
+
+/// The slowest rate at which the input of a command may be sent, in bytes per second.
+const INPUT_RATE_MIN: usize = 100_000;
+
+pub(in crate::live) struct DetachedCommand<'a> {
+    pub(in crate::live) pod: &'a ObjectKey,
+    pub(in crate::live) container: &'a str,
+    /// The command's working directory, which also holds its output.
+    pub(in crate::live) directory: &'a str,
+    pub(in crate::live) argv: Vec<String>,
+    /// The values of `TSINFRA_USER` and `TSINFRA_PASSWORD`. They are not sent as arguments, which the API server's audit log records.
+    pub(in crate::live) login: (&'a str, &'a str),
+    pub(in crate::live) input: &'a str,
+}
+
+impl DetachedCommand<'_> {
+    pub(in crate::live) async fn run(&self, api: &ApiClient) -> Result<CommandOutput, String> {
+        let task = format!("{}-{}", std::process::id(), jiff::Timestamp::now().as_nanosecond());
+        let start =
+            [vec!["start".to_owned(), self.input.len().to_string()], self.argv.clone()].concat();
+        let input = format!("{}\n{}\n{}", self.login.0, self.login.1, self.input);
+        let mut response = self.request(api, &task, &start, &input).await?;
+        let mut failures = 0;
+        while response.stdout.starts_with("running") {
+            match self.request(api, &task, &["wait".to_owned()], "").await {
+                Ok(next) => (response, failures) = (next, 0),
+                Err(why) if failures + 1 >= FAILURES_MAX => return Err(why),
+                Err(_) => {
+                    failures += 1;
+                    sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
+        let (head, output) = response.stdout.split_once('\n').unwrap_or_default();
+        let mut words = head.split_whitespace();
+        let (code, size) = (
+            words.next().and_then(|it| it.parse().ok()),
+            words.next().and_then(|it| it.parse::<u64>().ok()),
+        );
+        let (exit_code, size) = code.zip(size).ok_or("the command's exit code is unknown")?;
+        if size > OUTPUT_BYTES_MAX {
+            return Err(format!("the command's output exceeds {OUTPUT_BYTES_MAX} bytes"));
+        }
+        let mut stdout = output.to_owned();
+        if size > PART_BYTES {
+            for part in 0..size.div_ceil(PART_BYTES) {
+                stdout += &self
+                    .request(api, &task, &["output".to_owned(), part.to_string()], "")
+                    .await?
+                    .stdout;
+            }
+            self.request(api, &task, &["remove".to_owned()], "").await?;
+        }
+        Ok(CommandOutput { exit_code, stdout, stderr: response.stderr })
+    }
+
+    async fn request(
+        &self,
+        api: &ApiClient,
+        task: &str,
+        arguments: &[String],
+        input: &str,
+    ) -> Result<CommandOutput, String> {
+        let argv = ["sh", "-c", SCRIPT, "tsinfra", self.directory, task].map(str::to_owned);
+        let limit = REQUEST_TIMEOUT + Duration::from_secs((input.len() / INPUT_RATE_MIN) as u64);
+        let output =
+            request(api, (self.pod, self.container), &[&argv, arguments].concat(), input, limit)
+                .await?;
+        if output.exit_code == 0 {
+            Ok(output)
+        } else {
+            Err(crate::backup::worker::cause(&output.stderr))
+        }
+    }
+}
+
+/// Runs a short command to its end.
+pub(in crate::live) async fn request(
+    api: &ApiClient,
+    (pod, container): (&ObjectKey, &str),
+    argv: &[String],
+    input: &str,
+    limit: Duration,
+) -> Result<CommandOutput, String> {
+    let place = (pod.namespace.as_deref().unwrap_or_default(), pod.name.as_str());
+    let output = timeout(limit, run_argv(api, place, (container, argv), input)).await;
+    output.map_err(|_| format!("no response within {}s", limit.as_secs()))?
+}
