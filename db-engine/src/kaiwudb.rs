@@ -3,6 +3,7 @@
 //! All derive from CockroachDB. Nodes are identical, and data is stored in ranges with three replicas, which the database
 //! rebalances automatically. A [`KaiwudbDialect`] describes the differences between the products.
 
+mod backup;
 pub mod commands;
 pub mod compute;
 pub mod csv;

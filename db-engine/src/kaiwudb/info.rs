@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::cluster::{KaiwudbVariant, Role};
 use crate::engine::{CountKind, EngineCount, EngineInfo, EngineTerms, RoleTitle};
+use crate::kaiwudb::backup::KwdbBackups;
 use crate::kaiwudb::dialect::KaiwudbDialect;
 use crate::kaiwudb::releases::KaiwudbReleaseTable;
 use crate::kaiwudb::{commands, databases, queries, replicas};
@@ -93,7 +94,7 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         replica_separation: Separation::Members,
         // Measured on 3.2.1: 40 almost empty replicas left a node within 99 s, the last ones 28 s apart.
         empty_move_duration: (Duration::from_secs(1), Duration::from_secs(28)),
-        backups: None,
+        backups: (dialect.branch == KaiwudbVariant::Kwdb).then_some(&KwdbBackups),
         replication: None,
         durability_setting: None,
     }

@@ -16,6 +16,7 @@ mod golden;
 mod golden_file;
 mod replica_map;
 mod kaiwudb;
+mod kaiwudb_backup;
 mod dialects;
 mod leaders;
 mod load;

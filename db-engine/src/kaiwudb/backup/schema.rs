@@ -1,0 +1,166 @@
+//! Decides which objects of a database a backup contains, and in which order a restore creates them.
+
+use super::catalog::{Column, Database, Object, PUBLIC};
+use super::sql::{qualify, quote};
+use super::statements;
+use crate::backup::{
+    ColumnShape, DatabaseDefinition, Definition, DefinitionPart, QueryResult, RestoreStage,
+    TableShape, Unanswered, ValueKind,
+};
+
+const SECONDS_PER_DAY: u64 = 86_400;
+
+pub(super) struct Schema<'a> {
+    pub(super) database: DatabaseDefinition,
+    /// The objects that a restore creates.
+    pub(super) objects: Vec<&'a Object>,
+    pub(super) omitted: Vec<String>,
+}
+
+pub(super) fn define(source: &Database) -> QueryResult<Schema<'_>> {
+    let database = DatabaseDefinition {
+        name: source.name.clone(),
+        ticks_per_second: 1_000,
+        retention_seconds: None,
+        tables: Vec::new(),
+        definitions: containers(source),
+    };
+    let mut schema = Schema { database, objects: Vec::new(), omitted: Vec::new() };
+    // A table can use a newer sequence, and a view can use both.
+    for kind in ["sequence", "table", "view"] {
+        for object in source.objects.iter().filter(|it| it.kind == kind) {
+            schema.add(source, object).ok_or_else(|| {
+                let name = qualify(&source.name, &object.path());
+                Unanswered::Failed(format!("the definition of {kind} {name} has an unknown format"))
+            })?;
+        }
+    }
+    Ok(schema)
+}
+
+/// The database and its schemas (`create_ts_database_stmt` and `create_schema_stmt` in `sql/parser/sql.y`).
+fn containers(source: &Database) -> Vec<Definition> {
+    let (start, options) = if source.is_time_series {
+        let days = source.partition_interval / SECONDS_PER_DAY;
+        let interval = (days > 0).then(|| format!(" PARTITION INTERVAL {days}d"));
+        let retention =
+            (source.retention > 0).then(|| format!(" RETENTIONS {}s", source.retention));
+        ("CREATE TS DATABASE ", [retention, interval].into_iter().flatten().collect())
+    } else {
+        // An empty `defaultdb` exists in the target, but has no definitions.
+        ("CREATE DATABASE IF NOT EXISTS ", String::new())
+    };
+    let database = Definition::new("database", RestoreStage::BeforeRows, start);
+    // A schema's name cannot include a database.
+    let schemas = source.schemas.iter().filter(|it| *it != PUBLIC).map(|name| {
+        let name = quote(name);
+        Definition::new(format!("schema {name}"), RestoreStage::BeforeRows, "USE ")
+            .then(DefinitionPart::Database, format!("; CREATE SCHEMA {name}; USE defaultdb"))
+    });
+    [database.then(DefinitionPart::Database, options)].into_iter().chain(schemas).collect()
+}
+
+impl<'a> Schema<'a> {
+    fn add(&mut self, source: &Database, object: &'a Object) -> Option<()> {
+        let dependencies = object.dependencies.iter();
+        let known: Vec<&Object> = dependencies
+            .filter_map(|[id, _]| self.objects.iter().find(|it| it.id == *id).copied())
+            .collect();
+        match object.kind.as_str() {
+            "sequence" => self.database.definitions.push(statements::sequence(object)?),
+            "table" => self.add_table(source, object, known)?,
+            _ if known.len() < object.dependencies.len() => {
+                let name = qualify(&source.name, &object.path());
+                self.omitted
+                    .push(format!("the view {name}, which depends on a different database"));
+                return Some(());
+            }
+            _ => self.database.definitions.push(statements::view(source, object)?),
+        }
+        self.objects.push(object);
+        Some(())
+    }
+
+    fn add_table(
+        &mut self,
+        source: &Database,
+        table: &Object,
+        mut used: Vec<&Object>,
+    ) -> Option<()> {
+        let (path, definitions) = (table.path(), &mut self.database.definitions);
+        let name = qualify(&source.name, &path);
+        // The statement of a time-series table lacks its tag indexes. They precede the comments, which can refer to them.
+        for (index, columns) in table.indexes.iter().filter(|_| source.is_time_series) {
+            let (index, columns) = (quote(index), columns.iter().map(|it| quote(it)));
+            let columns = columns.collect::<Vec<_>>().join(", ");
+            let (key, start) =
+                (format!("index {path}@{index}"), format!("CREATE INDEX {index} ON "));
+            let definition = Definition::new(key, RestoreStage::AfterRows, start);
+            definitions
+                .push(definition.then(DefinitionPart::Database, format!(".{path} ({columns})")));
+        }
+        used.retain(|it| it.kind == "sequence");
+        definitions.extend(statements::table(source, table, &used)?);
+        let keys = table.alterations.iter().map(|it| statements::foreign_key(source, table, it));
+        let keys: Vec<Definition> = keys.flatten().collect();
+        if keys.len() < table.alterations.len() {
+            self.omitted.push(format!(
+                "the interleaved indexes of table {name}, and its foreign keys to different databases"
+            ));
+        }
+        definitions.extend(keys);
+        if source.is_time_series && table.columns.iter().any(is_finer_than_milliseconds) {
+            self.omitted.push(format!(
+                "all rows of table {name}, because KWDB cannot import microsecond or nanosecond timestamps"
+            ));
+            return Some(());
+        }
+        let retentions = [self.database.retention_seconds, Some(table.retention)];
+        self.database.retention_seconds =
+            retentions.into_iter().flatten().filter(|it| *it > 0).min();
+        self.database.tables.push(shape(source, table));
+        Some(())
+    }
+}
+
+/// `IMPORT` converts every time-series timestamp to milliseconds, whatever the column's precision (`TSParseAndRequireString`
+/// in `sql/sem/tree/parse_string.go`).
+fn is_finer_than_milliseconds(column: &Column) -> bool {
+    let sql_type = &column.sql_type;
+    sql_type.starts_with("TIMESTAMP") && (sql_type.ends_with("(6)") || sql_type.ends_with("(9)"))
+}
+
+/// The shape's name is the table's quoted path. Its columns are the ones that are exported.
+fn shape(source: &Database, table: &Object) -> TableShape {
+    // A table without a primary key has the hidden key `rowid`. Exporting it makes a repeated import overwrite the same rows.
+    let has_hidden_key = !source.is_time_series && !statements::has_primary_key(table);
+    let stored =
+        table.columns.iter().filter(|it| !it.is_computed && (!it.is_hidden || has_hidden_key));
+    let column = |column: &Column| ColumnShape {
+        name: column.name.clone(),
+        kind: value_kind(&column.sql_type, source.is_time_series),
+    };
+    TableShape {
+        name: table.path(),
+        time_column: table
+            .columns
+            .first()
+            .filter(|_| source.is_time_series)
+            .map(|it| it.name.clone()),
+        columns: stored.map(column).collect(),
+    }
+}
+
+/// Every relational value can be cast to text. The time-series types are from `data-type-ts-db.md`.
+fn value_kind(sql_type: &str, is_time_series: bool) -> ValueKind {
+    match sql_type.split('(').next().unwrap_or_default() {
+        _ if sql_type.ends_with("[]") => ValueKind::Text,
+        "INT" | "INT2" | "INT4" | "INT8" | "FLOAT" | "FLOAT4" | "FLOAT8" | "DECIMAL" => {
+            ValueKind::Number
+        }
+        "BOOL" => ValueKind::Boolean,
+        "CHAR" | "NCHAR" | "VARCHAR" | "NVARCHAR" | "VARBYTES" => ValueKind::Text,
+        _ if is_time_series => ValueKind::Other,
+        _ => ValueKind::Text,
+    }
+}

@@ -1,0 +1,140 @@
+//! Exports and imports the rows of a KWDB database, one table at a time.
+//!
+//! `EXPORT ... FROM DATABASE` is not used, because it turns the failure of a table into a notice and uses table names as paths
+//! (`dispatchExportDB` in `sql/export_details.go`). The statements are tested in `imp_exp_select.sql` and `imp_exp_name.sql`.
+
+use std::collections::BTreeSet;
+
+use super::catalog::{PUBLIC, SCRATCH_TABLE};
+use super::sql::{qualify, quote};
+use crate::backup::{DatabaseDefinition, Definitions, ExportUnit, Instruction, TableShape};
+use crate::statement::Statement;
+use crate::topology::{MemberState, Topology};
+
+/// `nodelocal` URLs are relative to the `extern` directory of the store.
+pub(super) const STAGING: &str = "/kaiwudb/deploy/kwdb-container/extern/tsinfra-backup";
+const STAGING_IN_URL: &str = "tsinfra-backup";
+
+const FINISH_EXPORT: &str = include_str!("finish_export.sh");
+
+/// Limits the rows that each node buffers. By default, a node buffers two chunks of 100,000 rows per CPU of its host
+/// (`sql/importer/exportcsv.go`).
+const EXPORT_THREADS: u32 = 2;
+
+/// Derives a directory from an untrusted name, with FNV-1a. Restores of existing backups depend on the result.
+fn directory(name: &str) -> String {
+    let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    format!("{:016x}", name.bytes().fold(0xcbf2_9ce4_8422_2325, mix))
+}
+
+fn check_directories<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), String> {
+    let mut used = BTreeSet::new();
+    match names.find(|name| !used.insert(directory(name))) {
+        Some(name) => Err(format!("the name {name} has the same hash as a different name")),
+        None => Ok(()),
+    }
+}
+
+/// Each database with tables is one unit. Any node can export it, so the storage nodes take turns.
+pub(super) fn units(
+    topology: &Topology,
+    definitions: &Definitions,
+) -> Result<Vec<ExportUnit>, String> {
+    let members = topology.members.iter().filter(|(address, member)| {
+        member.state == MemberState::Running && !topology.compute_members.contains(*address)
+    });
+    let mut members = members.map(|(address, _)| address).cycle();
+    check_directories(definitions.databases.iter().map(|it| &it.name))?;
+    let databases = definitions.databases.iter().filter(|it| !it.tables.is_empty());
+    let unit = |database: &DatabaseDefinition| {
+        check_directories(database.tables.iter().map(|it| &it.name))?;
+        Ok(ExportUnit {
+            member: members.next().ok_or("no storage node is running")?.clone(),
+            directory: directory(&database.name),
+            database: database.name.clone(),
+        })
+    };
+    databases.map(unit).collect()
+}
+
+/// A table's directory, relative to the staging directory.
+fn table_directory(unit: &ExportUnit, table: &TableShape) -> String {
+    format!("files/{}/{}", unit.directory, directory(&table.name))
+}
+
+fn url(member_id: i64, path: &str) -> String {
+    super::sql::literal(&format!("nodelocal://{member_id}/{STAGING_IN_URL}/{path}"))
+}
+
+fn column_list(table: &TableShape) -> String {
+    table.columns.iter().map(|it| quote(&it.name)).collect::<Vec<_>>().join(", ")
+}
+
+fn run(text: String) -> Instruction {
+    Instruction::Sql(Statement::long_running(text))
+}
+
+/// Every node sends its rows to the member, and ignores an error with which the member ends the transfer
+/// (`remoteClient.AppendWrite` in `blobs/client.go`). The script therefore compares the files with the table's row count.
+pub(super) fn export(
+    member_id: i64,
+    unit: &ExportUnit,
+    database: &DatabaseDefinition,
+) -> Vec<Instruction> {
+    let export_table = |table: &TableShape| {
+        let (path, name) = (table_directory(unit, table), qualify(&database.name, &table.name));
+        let export = |part: &str, list: &str| {
+            let url = url(member_id, &format!("{path}/{part}"));
+            run(format!(
+                "EXPORT INTO CSV {url} FROM SELECT {list} FROM {name} \
+                 WITH nullas = 'NULL', thread_concurrency = '{EXPORT_THREADS}'"
+            ))
+        };
+        let kind = match (&table.time_column, database.retention_seconds) {
+            (None, _) => "relational",
+            (Some(_), Some(_)) => "expiring",
+            (Some(_), None) => "growing",
+        };
+        let arguments = vec![path.clone(), kind.to_owned(), name.clone()];
+        [
+            export("before", "count(*)"),
+            export("rows", &column_list(table)),
+            export("after", "count(*)"),
+            Instruction::Script { text: FINISH_EXPORT, arguments },
+        ]
+    };
+    database.tables.iter().flat_map(export_table).collect()
+}
+
+pub(super) fn import(
+    member_id: i64,
+    unit: &ExportUnit,
+    target: &DatabaseDefinition,
+) -> Vec<Instruction> {
+    let scratch = qualify(&target.name, &format!("{PUBLIC}.{SCRATCH_TABLE}"));
+    let import_table = |table: &TableShape| {
+        let (path, name) = (table_directory(unit, table), qualify(&target.name, &table.name));
+        let columns = column_list(table);
+        let data = |file: &str| {
+            format!("CSV DATA ({}) WITH nullif = 'NULL'", url(member_id, &format!("{path}/{file}")))
+        };
+        // A time-series import reads a directory, and overwrites rows that have the same primary tags and timestamp. It must
+        // keep the default of one thread, because several threads fail on values with newlines.
+        if table.time_column.is_some() {
+            return vec![format!("IMPORT INTO {name} ({columns}) {}", data("rows"))];
+        }
+        // A relational import rejects tables with defaults (`sql/importer/import_table_details.go`) and existing keys
+        // (`import_processor.go`), and takes the table offline. `CREATE TABLE AS` copies only the types (`sql/create_table.go`).
+        let aliases = table.columns.iter().enumerate();
+        let aliases: Vec<String> =
+            aliases.map(|(at, it)| format!("{} AS c{at}", quote(&it.name))).collect();
+        vec![
+            format!("DROP TABLE IF EXISTS {scratch}"),
+            format!("CREATE TABLE {scratch} AS SELECT {} FROM {name} LIMIT 0", aliases.join(", ")),
+            format!("IMPORT INTO {scratch} {}", data("rows/all.csv")),
+            format!("UPSERT INTO {name} ({columns}) SELECT * FROM {scratch}"),
+            format!("DROP TABLE {scratch}"),
+        ]
+    };
+    target.tables.iter().flat_map(import_table).map(run).collect()
+}
