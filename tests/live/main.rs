@@ -34,6 +34,7 @@ mod prometheus;
 mod proxy;
 mod request_log;
 mod requests;
+mod restic;
 mod permissions;
 mod sandbox;
 mod spread;

@@ -7,7 +7,8 @@ set -o pipefail
 [ -z "${password-}" ] || export RESTIC_PASSWORD="$password"
 [ ! -e /secret/GOOGLE_APPLICATION_CREDENTIALS ] || export GOOGLE_APPLICATION_CREDENTIALS=/secret/GOOGLE_APPLICATION_CREDENTIALS
 [ ! -e /secret/ca.crt ] || export RESTIC_CACERT=/secret/ca.crt
-export RESTIC_CACHE_DIR=/tmp/cache RESTIC_PROGRESS_FPS=0.5 TMPDIR=/tmp
+tmp=${TMPDIR:-/tmp}
+export RESTIC_CACHE_DIR="$tmp/cache" RESTIC_PROGRESS_FPS=0.5
 restic="restic --retry-lock 1m ${OPTIONS-}"
 
 clean() {
@@ -26,17 +27,17 @@ serve)
     trap 'if killall restic 2>/dev/null; then sleep 3; fi; clean' EXIT
     clean
     stage
-    date +%s >/tmp/heartbeat
-    while [ -z "$(find /tmp/heartbeat -mmin +1)" ]; do
+    date +%s >"$tmp/heartbeat"
+    while [ -z "$(find "$tmp/heartbeat" -mmin +1)" ]; do
         sleep 5 &
         wait "$!"
     done
     ;;
 heartbeat)
-    until [ -e /tmp/heartbeat ]; do sleep 0.1; done
-    touch /tmp/heartbeat
-    echo "$(tail -n 1 /tmp/progress 2>/dev/null)"
-    find /tmp/tasks -name errors -exec tail -n 1 {} + 2>/dev/null || true
+    until [ -e "$tmp/heartbeat" ]; do sleep 0.1; done
+    touch "$tmp/heartbeat"
+    echo "$(tail -n 1 "$tmp/progress" 2>/dev/null)"
+    find "$tmp/tasks" -name errors -exec tail -n 1 {} + 2>/dev/null || true
     ;;
 open)
     [ -n "${RESTIC_PASSWORD-}" ] || exit 20
@@ -51,27 +52,27 @@ snapshots)
     ;;
 upload)
     cd "$STAGING"
-    : >/tmp/progress
+    : >"$tmp/progress"
     # restic omits the files that disappear, and reports success. A new hard link changes a file's ctime.
     find files -type f | wc -l
-    $restic backup --json --ignore-ctime --host "$1" --tag "$2" files >/tmp/progress
-    tail -n 1 /tmp/progress
-    rm /tmp/progress
+    $restic backup --json --ignore-ctime --host "$1" --tag "$2" files >"$tmp/progress"
+    tail -n 1 "$tmp/progress"
+    rm "$tmp/progress"
     clean
     ;;
 download)
     rm -rf "$STAGING/files"
     stage
-    $restic restore --json --verify --target "$STAGING/files/$2" "$1:files/$2" >/tmp/progress
-    rm /tmp/progress
+    $restic restore --json --verify --target "$STAGING/files/$2" "$1:files/$2" >"$tmp/progress"
+    rm "$tmp/progress"
     # As root, restic restores the owner that the files had in the source cluster.
     mkdir -p "$STAGING/files/$2"
     chown -R "$(id -u)" "$STAGING/files"
     ;;
 write)
     # If the input ends early, `--stdin-from-command` creates no snapshot.
-    cat >/tmp/document
-    $restic backup --quiet --json --host tsinfra --tag "$1" --stdin-filename document.json.gz --stdin-from-command -- base64 -d /tmp/document
+    cat >"$tmp/document"
+    $restic backup --quiet --json --host tsinfra --tag "$1" --stdin-filename document.json.gz --stdin-from-command -- base64 -d "$tmp/document"
     ;;
 read)
     $restic dump "$1" document.json.gz | base64

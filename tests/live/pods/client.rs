@@ -176,6 +176,14 @@ impl Client {
         response["values"][0][0].as_u64().ok_or_else(|| response.to_string())
     }
 
+    /// Runs a query or a change in the tree dialect, or in the table dialect.
+    pub(crate) fn sql(&self, is_table: bool, statement: &str) -> Result<Value, String> {
+        let is_query = ["SELECT", "SHOW", "LIST"].iter().any(|it| statement.starts_with(it));
+        let path = [[NON_QUERY, QUERY], [TABLE_NON_QUERY, TABLE_QUERY]][usize::from(is_table)]
+            [usize::from(is_query)];
+        self.send_to_any(path, statement, |it| it.get("values").is_some() || it["code"] == 200)
+    }
+
     fn query(&self, statement: &str) -> Result<Value, String> {
         self.send_to_any(QUERY, statement, |response| response.get("values").is_some())
     }

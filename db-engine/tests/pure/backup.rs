@@ -1,0 +1,79 @@
+//! Tests the time ranges and the comparison of fingerprints, and IoTDB's part of a backup.
+
+mod iotdb;
+
+use db_engine::backup::fingerprint::{StableFingerprint, Strictness};
+use db_engine::backup::{DatabaseDefinition, Fingerprint, SeriesDigest, TimeRange, ranges};
+use proptest::prelude::*;
+
+use crate::config::proptest_config;
+
+const NOW: i64 = 1_800_000_000;
+
+fn digest(values: &[f64]) -> SeriesDigest {
+    let mean = values.iter().sum::<f64>() / values.len() as f64;
+    let variance = values.iter().map(|it| (it - mean).powi(2)).sum::<f64>() / values.len() as f64;
+    SeriesDigest { count: values.len() as u64, aggregates: vec![Some(mean), Some(variance.sqrt())] }
+}
+
+fn fingerprint(series: &[(&str, &[f64])]) -> Fingerprint {
+    series.iter().map(|(name, values)| ((*name).to_owned(), digest(values))).collect()
+}
+
+#[test]
+fn only_series_that_did_not_change_are_compared() {
+    let before = fingerprint(&[("still", &[1.0, 2.0]), ("late", &[1.0]), ("deleted", &[1.0])]);
+    let after = fingerprint(&[("still", &[1.0, 2.0]), ("late", &[1.0, 5.0]), ("new", &[3.0])]);
+    let stable = StableFingerprint::between(&before, &after);
+    assert_eq!(stable.counts(), (2, 3));
+    for good in [&before, &after] {
+        assert_eq!(stable.mismatches(good, Strictness::Exact), Vec::<String>::new());
+    }
+    let check = |series: &[(&str, &[f64])]| {
+        [Strictness::Exact, Strictness::AtLeast]
+            .map(|it| stable.mismatches(&fingerprint(series), it).concat())
+    };
+    assert_eq!(check(&[]), ["still has 0 values instead of 2"; 2]);
+    // The count and the sum are right.
+    assert_eq!(check(&[("still", &[0.0, 3.0])]), ["still has 2 values, but they differ", ""]);
+    assert_eq!(
+        check(&[("still", &[1.0, 2.0]), ("other", &[1.0])]),
+        ["other has 1 values instead of 0", ""]
+    );
+}
+
+proptest! {
+    #![proptest_config(proptest_config(256))]
+
+    #[test]
+    fn order_of_rows_is_no_mismatch(
+        values in prop::collection::vec(-1.0..1.0_f64, 1..200),
+        scale in prop::sample::select(vec![1e-9, 1.0, 1e12]),
+        offset in prop::sample::select(vec![0.0, 1.0, 1e9]),
+    ) {
+        // With their negations, the values of a series without an offset sum to zero.
+        let mut values: Vec<f64> = values.iter().flat_map(|it| [scale * (offset + it), scale * (offset - it)]).collect();
+        let first = digest(&values);
+        values.sort_by(f64::total_cmp);
+        prop_assert!(first.matches(&digest(&values)), "{first:?} {:?}", digest(&values));
+    }
+
+    #[test]
+    fn ranges_cover_all_past_rows_that_do_not_expire_soon(
+        start in prop_oneof![Just(i64::MIN), -NOW * 1000..NOW * 1001],
+        length in prop_oneof![Just(i64::MAX), 1..NOW * 1000],
+        retention_seconds in prop::option::of(prop_oneof![Just(u64::MAX), 1..400_000_000_u64]),
+    ) {
+        let database = DatabaseDefinition { ticks_per_second: 1000, retention_seconds, ..Default::default() };
+        let bounds = TimeRange { start, end: start.saturating_add(length) };
+        let all = ranges::divide(&database, bounds, NOW);
+        prop_assert!(all.len() <= 11 && all.windows(2).all(|it| it[0].end == it[1].start));
+        prop_assert!(all.iter().all(|it| it.start < it.end && !ranges::has_expired_rows(&database, *it, NOW)));
+        let safe = retention_seconds.and_then(|it| i64::try_from(it).ok()).map_or(i64::MIN, |it| (NOW - it + 3600) * 1000);
+        let (first, last) = (start.max(safe), bounds.end.min(NOW * 1000));
+        if first < last {
+            prop_assert!(all[0].start <= first && all[all.len() - 1].end >= last, "{all:?}");
+        }
+        prop_assert!(all.last().is_none_or(|it| it.end <= (NOW + 1) * 1000));
+    }
+}

@@ -1,0 +1,191 @@
+//! An S3 server on the nodes' network, the Secret that grants access to it, and a view of the nodes' disks.
+
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hyper::Request;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::bed::{self, Bed};
+use crate::kubernetes;
+use crate::process::pause;
+
+/// The address of the bridge that connects the nodes.
+const ADDRESS: &str = "10.200.0.1:9000";
+
+pub(super) const REPOSITORY: &str = "s3:http://10.200.0.1:9000/backups/plant";
+
+pub(super) const LOGIN: [(&str, &str); 3] = [
+    ("RESTIC_PASSWORD", "a password"),
+    ("AWS_ACCESS_KEY_ID", "tsinfra"),
+    ("AWS_SECRET_ACCESS_KEY", "a secret key"),
+];
+
+pub(super) struct Store {
+    bed: Arc<Bed>,
+    server: Child,
+    directory: TempDir,
+    tools: PathBuf,
+}
+
+impl Store {
+    /// The calling thread must be in the nodes' network namespace.
+    pub(super) fn start(bed: &Arc<Bed>) -> Self {
+        let tools = bed::build("pods/build-backup-tools").expect("restic and MinIO are installed");
+        let directory = tempfile::tempdir().expect("a directory");
+        std::fs::create_dir(directory.path().join("backups")).expect("a bucket");
+        let mut server = Command::new(tools.join("minio"));
+        server.args(["server", "--quiet", "--address", ADDRESS]).arg(directory.path());
+        server.envs([
+            ("MINIO_ROOT_USER", LOGIN[1].1),
+            ("MINIO_ROOT_PASSWORD", LOGIN[2].1),
+            ("MINIO_BROWSER", "off"),
+            ("MINIO_UPDATE", "off"),
+        ]);
+        let server =
+            server.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("MinIO starts");
+        let (store, started) =
+            (Self { bed: Arc::clone(bed), server, directory, tools }, Instant::now());
+        while TcpStream::connect(ADDRESS).is_err() {
+            assert!(started.elapsed() < Duration::from_secs(60), "MinIO does not listen");
+            pause(Duration::from_millis(100));
+        }
+        store
+    }
+
+    /// Creates a namespace with the Secret `backup-login`.
+    pub(super) fn create_secret(&self, namespace: &str) {
+        let data: serde_json::Map<String, Value> =
+            LOGIN.iter().map(|(name, value)| ((*name).to_owned(), json!(value))).collect();
+        let secret = json!({ "metadata": { "name": "backup-login" }, "stringData": data });
+        let objects = [
+            (String::new(), json!({ "metadata": { "name": namespace } })),
+            (format!("/{namespace}/secrets"), secret),
+        ];
+        kubernetes::runtime().block_on(async {
+            let client = kubernetes::client(&self.bed.kubeconfig).await;
+            for (path, object) in objects {
+                let request = Request::post(format!("/api/v1/namespaces{path}"))
+                    .header("content-type", "application/json");
+                client
+                    .request::<Value>(
+                        request.body(object.to_string().into_bytes()).expect("a request"),
+                    )
+                    .await
+                    .expect("a creation");
+            }
+        });
+    }
+
+    /// Returns restic, set up for a repository in this store.
+    pub(super) fn restic(&self, repository: &str) -> Command {
+        let mut restic = Command::new(self.tools.join("restic"));
+        restic.env_clear().envs(LOGIN).args(["--no-cache", "--repo", repository]);
+        restic
+    }
+
+    /// Sends a signal to the server, such as `-STOP`.
+    pub(super) fn signal(&self, signal: &str) {
+        assert!(
+            Command::new("kill")
+                .args([signal, &self.server.id().to_string()])
+                .status()
+                .is_ok_and(|it| it.success())
+        );
+    }
+
+    /// Changes one byte of the largest pack. It is written through S3, so the server's own checksums stay valid.
+    pub(super) fn flip_a_byte(&self) {
+        let packs = self.directory.path().join("backups/plant/data");
+        let size = |pack: &PathBuf| {
+            files_under(pack)
+                .iter()
+                .filter_map(|it| it.metadata().ok())
+                .map(|it| it.len())
+                .sum::<u64>()
+        };
+        let all = files_under(&packs)
+            .into_iter()
+            .filter(|it| it.ends_with("xl.meta"))
+            .filter_map(|it| Some(it.parent()?.to_owned()));
+        let pack = all.max_by_key(size).expect("a pack");
+        let url = format!(
+            "http://{ADDRESS}/{}",
+            pack.strip_prefix(self.directory.path()).expect("a key").display()
+        );
+        let curl = |arguments: &[&str]| {
+            let mut curl = Command::new("curl");
+            curl.env_clear().args([
+                "--silent",
+                "--fail",
+                "--aws-sigv4",
+                "aws:amz:us-east-1:s3",
+                "--user",
+                &format!("{}:{}", LOGIN[1].1, LOGIN[2].1),
+            ]);
+            let output = curl
+                .args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"])
+                .args(arguments)
+                .arg(&url)
+                .output()
+                .expect("curl runs");
+            assert!(output.status.success(), "{output:?}");
+            output.stdout
+        };
+        let mut bytes = curl(&[]);
+        bytes[20] ^= 1;
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, bytes).expect("the file is written");
+        curl(&["--upload-file", &file.path().display().to_string()]);
+    }
+
+    /// The directories of a stack's volumes, one for each node.
+    pub(super) fn disks(&self, stack: &str) -> Vec<PathBuf> {
+        let nodes = self.bed.kubeconfig.parent().expect("a directory");
+        (1..=super::NODE_COUNT)
+            .map(|node| nodes.join(format!("worker-{node}/mnt/{stack}")))
+            .collect()
+    }
+
+    pub(super) fn files_on_nodes(&self, stack: &str) -> Vec<String> {
+        let files: Vec<String> = self
+            .disks(stack)
+            .iter()
+            .flat_map(|it| files_under(it))
+            .map(|it| it.display().to_string())
+            .collect();
+        assert!(!files.is_empty(), "the nodes' disks were not found");
+        files
+    }
+
+    /// The third number in the name of a data file counts its compactions.
+    pub(super) fn has_compacted_file(&self, stack: &str) -> Result<(), String> {
+        let files = self
+            .files_on_nodes(stack)
+            .into_iter()
+            .filter(|it| it.contains("root.plant") && it.ends_with(".tsfile"));
+        let files: Vec<String> = files.collect();
+        files
+            .iter()
+            .any(|it| !it.ends_with("-0-0.tsfile"))
+            .then_some(())
+            .ok_or_else(|| files.join(" "))
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        drop(self.server.kill().and_then(|()| self.server.wait()));
+    }
+}
+
+pub(super) fn files_under(directory: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    entries
+        .flat_map(|it| if it.path().is_dir() { files_under(&it.path()) } else { vec![it.path()] })
+        .collect()
+}

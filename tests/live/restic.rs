@@ -1,0 +1,209 @@
+//! Runs the script of the backup Jobs with real restic and BusyBox, against the known pitfalls of restic.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use db_engine::engine::CommandOutput;
+use serde_json::Value;
+use tempfile::TempDir;
+use tsinfra::backup::restic;
+use tsinfra::backup::worker::{LOCKED, NO_REPOSITORY, SCRIPT, WorkerCommand};
+use tsinfra::stack::Repository;
+
+use crate::bed;
+use crate::process::pause;
+
+/// Every test runs restic as a user without an account or a home directory.
+const USER: u32 = 54_321;
+
+struct Worker {
+    root: TempDir,
+    repository: String,
+}
+
+impl Worker {
+    fn new() -> Self {
+        let (tools, root) = (
+            bed::build("pods/build-backup-tools").expect("restic is installed"),
+            tempfile::tempdir().unwrap(),
+        );
+        fs::create_dir(root.path().join("bin")).unwrap();
+        fs::copy(tools.join("restic"), root.path().join("bin/restic")).unwrap();
+        chown(&root, Some(USER), None).unwrap();
+        Self { repository: root.path().join("repository").display().to_string(), root }
+    }
+
+    fn initialized() -> Self {
+        let worker = Self::new();
+        worker.succeed(&WorkerCommand::Open { create: true });
+        worker
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    fn shell(&self, script: &str) -> Command {
+        let mut shell = Command::new("busybox");
+        shell.args(["sh", "-c", script, "restic"]).uid(USER).current_dir(&self.root).env_clear();
+        shell.env(
+            "PATH",
+            format!(
+                "{}:{}:/usr/bin:/bin",
+                self.path("wrappers").display(),
+                self.path("bin").display()
+            ),
+        );
+        shell.env("TMPDIR", self.root.path()).env("STAGING", self.path("staging"));
+        shell.env("RESTIC_PASSWORD", "a password").env("RESTIC_REPOSITORY", &self.repository);
+        shell.envs([("AWS_ACCESS_KEY_ID", "a user"), ("AWS_SECRET_ACCESS_KEY", "a key")]);
+        shell
+    }
+
+    fn run(&self, command: &WorkerCommand) -> CommandOutput {
+        let output = self.shell(SCRIPT).args(command.arguments().0).output().unwrap();
+        let [stdout, stderr] =
+            [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+        CommandOutput { exit_code: output.status.code().unwrap().into(), stdout, stderr }
+    }
+
+    fn succeed(&self, command: &WorkerCommand) -> String {
+        let output = self.run(command);
+        assert_eq!(output.exit_code, 0, "{command:?}: {output:?}");
+        output.stdout
+    }
+
+    /// Hard-links three data files into the staging directory, and uploads them.
+    fn upload(&self) -> String {
+        let script = "mkdir -p data staging/files/1; for n in 1 2 3; do [ -e data/$n ] || head -c 100000 /dev/urandom >data/$n; ln data/$n staging/files/1/; done";
+        assert!(self.shell(script).status().unwrap().success());
+        self.succeed(&WorkerCommand::Upload {
+            host: "db-data-0".to_owned(),
+            tags: vec!["a=b".to_owned()],
+        })
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn only_a_missing_repository_is_initialized() {
+    let worker = Worker::new();
+    assert_eq!(worker.run(&WorkerCommand::Open { create: false }).exit_code, NO_REPOSITORY);
+    assert!(!worker.path("repository").exists());
+    let keys = || {
+        worker.succeed(&WorkerCommand::Open { create: true });
+        (
+            fs::read(worker.path("repository/config")).unwrap(),
+            fs::read_dir(worker.path("repository/keys")).unwrap().count(),
+        )
+    };
+    assert_eq!(keys(), keys());
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn file_that_vanishes_fails_the_upload() {
+    let worker = Worker::initialized();
+    fs::create_dir(worker.path("wrappers")).unwrap();
+    let wrapper =
+        format!("#!/bin/sh\nrm files/1/2\nexec {} \"$@\"\n", worker.path("bin/restic").display());
+    fs::write(worker.path("wrappers/restic"), wrapper).unwrap();
+    fs::set_permissions(worker.path("wrappers/restic"), fs::Permissions::from_mode(0o755)).unwrap();
+    assert_eq!(restic::uploaded(&worker.upload()), Err("restic uploaded 2 of 3 files".to_owned()));
+}
+
+/// Neither the new pod's host name nor the new links' ctime makes restic read a file again.
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn second_upload_reads_no_file() {
+    let worker = Worker::initialized();
+    let first = restic::uploaded(&worker.upload()).unwrap();
+    assert_eq!((first.files, first.bytes), (3, 300_000));
+    assert!(!worker.path("staging/files").exists());
+    let summary: Value =
+        serde_json::from_str(worker.upload().lines().next_back().unwrap()).unwrap();
+    assert_eq!(summary["files_unmodified"], 3, "{summary}");
+    let snapshots: Value =
+        serde_json::from_str(&worker.succeed(&WorkerCommand::Snapshots)).unwrap();
+    assert_eq!(snapshots[1]["hostname"], "db-data-0");
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn lock_of_a_killed_job_is_removed() {
+    let worker = Worker::initialized();
+    let mut killed = worker
+        .shell("exec restic --no-cache backup --stdin")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    let is_locked = || {
+        fs::read_dir(worker.path("repository/locks"))
+            .unwrap()
+            .flatten()
+            .any(|it| it.file_name().len() == 64)
+    };
+    let started = Instant::now();
+    while !is_locked() {
+        assert!(started.elapsed() < Duration::from_secs(120), "restic takes no lock");
+        pause(Duration::from_millis(50));
+    }
+    worker.succeed(&WorkerCommand::Open { create: false });
+    assert!(is_locked(), "the lock of a running process was removed");
+    killed.kill().and_then(|()| killed.wait()).unwrap();
+    assert_eq!(
+        worker.shell("restic --no-cache prune").output().unwrap().status.code().map(i64::from),
+        Some(LOCKED)
+    );
+    worker.succeed(&WorkerCommand::Open { create: false });
+    worker.succeed(&WorkerCommand::Prune);
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn unreachable_store_ends_with_its_cause() {
+    bed::bed().enter();
+    let worker = Worker { repository: "s3:http://127.0.0.1:1/backups".to_owned(), ..Worker::new() };
+    let open = WorkerCommand::Open { create: true };
+    let message = open.explain(&worker.run(&open), &Repository::default());
+    assert!(
+        message.starts_with("cannot open") && message.contains("connection refused"),
+        "{message}"
+    );
+}
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn check_and_download_find_a_flipped_byte() {
+    let worker = Worker::initialized();
+    let snapshot = restic::uploaded(&worker.upload()).unwrap().snapshot;
+    let download = WorkerCommand::Download { snapshot, directory: "1".to_owned() };
+    for command in [&WorkerCommand::Check, &download] {
+        worker.succeed(command);
+    }
+    assert_eq!(
+        fs::read(worker.path("staging/files/1/3")).unwrap(),
+        fs::read(worker.path("data/3")).unwrap()
+    );
+    let packs = fs::read_dir(worker.path("repository/data"))
+        .unwrap()
+        .flatten()
+        .flat_map(|it| fs::read_dir(it.path()).unwrap().flatten());
+    let pack = packs.max_by_key(|it| it.metadata().unwrap().len()).unwrap().path();
+    let mut bytes = fs::read(&pack).unwrap();
+    bytes[1000] ^= 1;
+    fs::write(pack, bytes).unwrap();
+    for command in [&WorkerCommand::Check, &download] {
+        let output = worker.run(command);
+        let message = command.explain(&output, &Repository::default());
+        assert!(
+            output.exit_code != 0 && message.contains("ciphertext verification failed"),
+            "{message}"
+        );
+    }
+}
