@@ -1,6 +1,7 @@
 //! The TDengine engine: workloads, the REST protocol, cluster operations and a simulator.
 
 mod info;
+mod backup;
 mod durability;
 pub mod globals;
 pub mod decommission;

@@ -11,7 +11,7 @@ use crate::engine::{
 };
 use crate::placement::separation::Separation;
 use crate::statement::Statement;
-use crate::tdengine::{lifecycle, options, queries, releases, settings, shows, workload};
+use crate::tdengine::{backup, lifecycle, options, queries, releases, settings, shows, workload};
 
 /// The number of mnodes that tolerates one failure. It is also TDengine's maximum.
 const MNODES: u32 = 3;
@@ -128,7 +128,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     move_description: "downtime: reads and writes to this vgroup fail during the move and for up to 20s afterwards",
     replica_separation: Separation::Members,
     empty_move_duration: (Duration::from_secs(19), Duration::from_secs(44)),
-    backups: None,
+    backups: Some(&backup::TdengineBackups),
     replication: None,
     durability_setting: None,
 });

@@ -111,10 +111,10 @@ pub(super) const UNSUPPORTED: [(&str, &str); 16] = [
 pub(super) const KEEP_DAYS: u32 = 3650;
 
 /// The longest `keep` whose nanosecond timestamps fit in 64 bits, in days (`TSDB_MAX_KEEP_NS`).
-const KEEP_DAYS_NS_MAX: u32 = 365 * 292;
+pub(super) const KEEP_DAYS_NS_MAX: u32 = 365 * 292;
 
 /// The longest `duration` that `CREATE DATABASE` accepts: a third of the default `S3_KEEPLOCAL`, even without object storage.
-const NEW_DURATION_MS_MAX: u64 = 365 * DAY_MS / 3;
+pub(super) const NEW_DURATION_MS_MAX: u64 = 365 * DAY_MS / 3;
 
 fn find(name: &str) -> Option<&'static DatabaseOption> {
     OPTIONS.iter().find(|option| option.name == name)
@@ -162,7 +162,7 @@ pub(super) fn check(database: &DatabaseSpec) -> Result<(), OptionConflict> {
 }
 
 /// Formats an option as `CREATE DATABASE` and `ALTER DATABASE` take it.
-fn clause(option: &DatabaseOption, value: &str) -> String {
+pub(super) fn clause(option: &DatabaseOption, value: &str) -> String {
     let name = option.name.to_ascii_uppercase();
     match option.kind {
         Keyword(_) => format!("{name} '{value}'"),

@@ -37,6 +37,7 @@ mod sim;
 mod simulated;
 mod split;
 mod tdengine;
+mod tdengine_backup;
 mod tdengine_sim;
 mod topology;
 mod zero_weight;

@@ -1,0 +1,147 @@
+//! Backups of TDengine: taosdump moves the rows, one database at a time, and SQL statements carry the definitions.
+//!
+//! Every assumption in these modules was checked against TDengine 3.3.6.6 (taosdata/TDengine at 80e229ce).
+
+mod sql;
+mod schema;
+mod children;
+mod tables;
+mod databases;
+mod global;
+mod digest;
+mod transfer;
+
+use crate::backup::{
+    Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Fingerprint, Instruction,
+    QueryResult, TimeRange,
+};
+use crate::statement::Statement;
+use crate::topology::{MemberState, Topology, host};
+
+pub(super) struct TdengineBackups;
+
+impl Backups for TdengineBackups {
+    fn staging_directory(&self) -> &'static str {
+        "/var/lib/taos/tsinfra-backup"
+    }
+
+    fn omissions(&self) -> &'static [&'static str] {
+        &[
+            "passwords and host allowlists of users",
+            "consumer groups and their offsets",
+            "views and TSMAs",
+            "the part of a VARCHAR value that follows a zero byte",
+        ]
+    }
+
+    fn definitions(&self, answers: &Answers) -> QueryResult<Definitions> {
+        let mut omitted = Vec::new();
+        let databases = databases::read(answers, &mut omitted)?;
+        let global = global::read(answers, &mut omitted)?;
+        Ok(Definitions { databases, global, omitted })
+    }
+
+    fn time_bounds(
+        &self,
+        database: &DatabaseDefinition,
+        answers: &Answers,
+    ) -> QueryResult<Option<TimeRange>> {
+        digest::time_bounds(database, answers)
+    }
+
+    fn fingerprint(
+        &self,
+        database: &DatabaseDefinition,
+        range: TimeRange,
+        answers: &Answers,
+    ) -> QueryResult<Fingerprint> {
+        digest::fingerprint(database, range, answers)
+    }
+
+    /// taosdump is a client, so `every_replica` has no effect.
+    fn units(
+        &self,
+        topology: &Topology,
+        definitions: &Definitions,
+        _every_replica: bool,
+    ) -> Result<Vec<ExportUnit>, String> {
+        let unit = |database: &DatabaseDefinition| {
+            let name = &database.name;
+            check_name(name)?;
+            transfer::check(database)?;
+            let member = exporter(topology, name)?.to_owned();
+            Ok(ExportUnit { member, directory: directory(name), database: name.clone() })
+        };
+        definitions.databases.iter().map(unit).collect()
+    }
+
+    fn export(&self, _: i64, units: &[ExportUnit], definitions: &Definitions) -> Vec<Instruction> {
+        let export =
+            |unit: &ExportUnit| transfer::export(unit, definitions.database(&unit.database));
+        units.iter().map(export).collect()
+    }
+
+    fn import(&self, _: i64, unit: &ExportUnit, target: &DatabaseDefinition) -> Vec<Instruction> {
+        vec![transfer::import(unit, &target.name)]
+    }
+
+    fn delete_rows(&self, database: &DatabaseDefinition, range: TimeRange) -> Vec<Statement> {
+        let delete = |table: &schema::TaosTable| {
+            let (path, filter) = (sql::path(&database.name, &table.name), table.filter(range));
+            Statement::long_running(format!("DELETE FROM {path} WHERE {filter}"))
+        };
+        schema::tables(database).iter().map(delete).collect()
+    }
+
+    fn quote_database(&self, name: &str) -> String {
+        sql::identifier(name)
+    }
+
+    fn check_rename(&self, from: &str, to: &str) -> Result<(), String> {
+        check_name(from).and_then(|()| check_name(to))
+    }
+}
+
+/// taosdump splits its arguments at spaces, `,`, `=` and `|`, and writes the name into SQL strings without escaping it.
+fn check_name(name: &str) -> Result<(), String> {
+    let is_plain = name.chars().all(|it| it.is_alphanumeric() || "_-".contains(it));
+    if is_plain && !name.is_empty() && !name.starts_with('-') {
+        return Ok(());
+    }
+    Err(format!(
+        "taosdump does not support the database name {}: a name must consist of letters, digits, `_` and `-`, and must not \
+         start with `-`",
+        sql::identifier(name)
+    ))
+}
+
+/// Returns a different directory name for each database.
+fn directory(database: &str) -> String {
+    let encode = |byte: u8| match byte.is_ascii_alphanumeric() {
+        true => char::from(byte).to_string(),
+        false => format!("-{byte:02x}"),
+    };
+    format!("db-{}", database.bytes().map(encode).collect::<String>())
+}
+
+/// Chooses a running dnode with vnodes, because only those have a volume that is sized for data. Rendezvous hashing spreads the
+/// databases, and keeps the choice when other members or databases are added or removed.
+fn exporter<'a>(topology: &'a Topology, database: &str) -> Result<&'a str, String> {
+    // taosdump hangs on a vgroup that does not respond.
+    if let Some((address, _)) = topology.sole_replicas.iter().find(|it| it.1.contains_key(database))
+    {
+        let host = host(address);
+        return Err(format!(
+            "{host} is down, and has the only replica of a vgroup of `{database}`"
+        ));
+    }
+    let weight = |address: &&str| {
+        // FNV-1a, which unlike the standard library's hasher is the same in every build.
+        let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        address.bytes().chain(database.bytes()).fold(0xcbf2_9ce4_8422_2325, step)
+    };
+    let members = topology.members.iter();
+    let able = members.filter(|(_, it)| it.state == MemberState::Running && it.regions > 0);
+    let chosen = able.map(|(address, _)| address.as_str()).max_by_key(weight);
+    chosen.ok_or_else(|| "no dnode with vnodes is running".to_owned())
+}

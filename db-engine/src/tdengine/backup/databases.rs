@@ -1,0 +1,120 @@
+//! Reads the definitions of the user databases, with their options.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::{sql, tables};
+use crate::backup::{
+    AnswerTable, Answers, DatabaseDefinition, Definition, DefinitionPart, QueryResult, RestoreStage,
+};
+use crate::engine::database_option::DAY_MS;
+use crate::statement::Statement;
+use crate::tdengine::options::{self, KEEP_DAYS_NS_MAX, NEW_DURATION_MS_MAX, OPTIONS};
+
+const DATABASES: &str = "SELECT * FROM information_schema.ins_databases";
+
+/// The `KEEP` of a database while it is restored, in days. TDengine rejects a whole batch of rows if one of them has expired, so
+/// the real `KEEP` is set last. The unusual value shows that this step is still due.
+const RESTORE_KEEP_DAYS: u64 = KEEP_DAYS_NS_MAX as u64 - 1;
+
+/// The columns of `ins_databases` that hold a number, and that [`OPTIONS`] does not list.
+const OTHER_OPTIONS: [&str; 3] = ["vgroups", "wal_level", "wal_fsync_period"];
+
+/// The values of a row of `ins_databases` that are not NULL, by column.
+type Row<'a> = BTreeMap<&'a str, String>;
+
+pub(super) fn read(
+    answers: &Answers,
+    omitted: &mut Vec<String>,
+) -> QueryResult<Vec<DatabaseDefinition>> {
+    let response = answers.table(&Statement::read(DATABASES))?;
+    // The system databases have no replica count.
+    let user_rows = response.values(["replica"])?.into_iter().zip(&response.table.rows);
+    let read_one = |(_, cells): (_, &Vec<Value>)| {
+        let named = response.table.columns.iter().zip(cells).filter(|(_, cell)| !cell.is_null());
+        let text = |cell: &Value| cell.as_str().map_or_else(|| cell.to_string(), str::to_owned);
+        let row: Row<'_> = named.map(|(name, cell)| (name.as_str(), text(cell))).collect();
+        let mut database = define(&row, response)?;
+        let mut omitted = omitted_options(&database.name, &row);
+        omitted.extend(tables::read(&mut database, answers)?);
+        Ok((database, omitted))
+    };
+    let mut all = sql::gather(user_rows.filter(|([replica], _)| !replica.is_null()).map(read_one))?;
+    all.sort_by(|one, other| one.0.name.cmp(&other.0.name));
+    omitted.extend(all.iter_mut().flat_map(|it| std::mem::take(&mut it.1)));
+    Ok(all.into_iter().map(|(database, _)| database).collect())
+}
+
+/// Defines a database without its tables. The database gets one replica, because the target cluster may have only one dnode.
+fn define(row: &Row<'_>, response: AnswerTable<'_>) -> QueryResult<DatabaseDefinition> {
+    let cell = |name: &str| row.get(name).ok_or_else(|| response.invalid(name));
+    let period = |name: &str, text: &str| minutes(text).ok_or_else(|| response.invalid(name));
+    let ticks_per_second = match cell("precision")?.as_str() {
+        "ms" => 1_000,
+        "us" => 1_000_000,
+        "ns" => 1_000_000_000,
+        _ => return Err(response.invalid("precision")),
+    };
+    // `KEEP` has one period for each storage tier. Rows expire after the last.
+    let tiers = cell("keep")?.split(',').map(|it| period("keep", it));
+    let tiers = tiers.collect::<QueryResult<Vec<u64>>>()?;
+    let keep = tiers.last().copied().unwrap_or_default();
+    let restore_keep = RESTORE_KEEP_DAYS * 24 * 60;
+
+    let mut clauses = vec![format!("REPLICA 1 KEEP {}m", keep.max(restore_keep))];
+    for name in OTHER_OPTIONS {
+        let number = cell(name)?.parse::<u32>().map_err(|_| response.invalid(name))?;
+        clauses.push(format!("{} {number}", name.to_ascii_uppercase()));
+    }
+    for option in &OPTIONS {
+        let Some(text) = row.get(option.name) else { continue };
+        let value = option.kind.parse(text).map_err(|_| response.invalid(option.name))?;
+        clauses.push(options::clause(option, &value));
+    }
+    let duration = period("duration", cell("duration")?)?;
+    if duration > NEW_DURATION_MS_MAX / 60_000 {
+        let option = ["s3_keeplocal", "ss_keeplocal"].into_iter().find(|it| row.contains_key(it));
+        clauses.extend(option.map(|it| format!("{} {}m", it.to_ascii_uppercase(), 3 * duration)));
+    }
+
+    let statement = |key, stage, start, end: String| {
+        Definition::new(key, stage, start).then(DefinitionPart::Database, format!(" {end}"))
+    };
+    let create = "CREATE DATABASE IF NOT EXISTS ";
+    let mut definitions =
+        vec![statement("database", RestoreStage::BeforeRows, create, clauses.join(" "))];
+    // Every other database has this key, so a restore never changes the `KEEP` of a database that it has not created.
+    if keep != restore_keep {
+        let tiers: Vec<String> = tiers.iter().map(|it| format!("{it}m")).collect();
+        let clause = format!("KEEP {}", tiers.join(","));
+        definitions.push(statement("keep", RestoreStage::Last, "ALTER DATABASE ", clause));
+    }
+    Ok(DatabaseDefinition {
+        name: cell("name")?.clone(),
+        ticks_per_second,
+        retention_seconds: Some(keep.saturating_mul(60)),
+        tables: Vec::new(),
+        definitions,
+    })
+}
+
+/// Parses a period such as `10d`, `36h` or `14400m`.
+fn minutes(text: &str) -> Option<u64> {
+    let units = [('d', DAY_MS / 60_000), ('h', 60), ('m', 1)];
+    let (number, unit) =
+        units.into_iter().find_map(|(it, unit)| Some((text.strip_suffix(it)?, unit)))?;
+    Some(u64::from(number.parse::<u32>().ok()?) * unit)
+}
+
+fn omitted_options(database: &str, row: &Row<'_>) -> Vec<String> {
+    let database = sql::identifier(database);
+    let differs = |name: &str, usual: &str| row.get(name).filter(|it| *it != usual);
+    let replicas = differs("replica", "1").map(|count| {
+        format!("`REPLICA {count}` of database {database} (a restore creates 1 replica, unless the stack sets `replica`)")
+    });
+    let others = [("encrypt_algorithm", "none"), ("retentions", ""), ("compact_interval", "0d")];
+    let others = others.into_iter().filter(|(name, usual)| differs(name, usual).is_some());
+    let others = others.map(|(name, _)| format!("the option `{name}` of database {database}"));
+    replicas.into_iter().chain(others).collect()
+}

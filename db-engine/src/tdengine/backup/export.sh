@@ -1,0 +1,130 @@
+# Exports one database. It follows client.sh.
+#
+# Arguments: UNIT DATABASE (all | COUNT TABLE...) [KIND TABLE NAMES EXPRESSIONS FILTER]...
+# The tables are for taosdump. Each group of five is one CSV file, and is already quoted for SQL.
+# Writes dump/ and dump.rows for taosdump, and N.csv and N.load for each CSV file that has rows.
+# shellcheck shell=bash
+
+database=$2 selection=(-D "$2")
+if [ "$3" = all ]; then shift 3; else selection=("$2" "${@:4:$3}"); shift $((3 + $3)); fi
+
+# Rows can expire between a count and the export of the rows. A failed read loses whole blocks, which are normally larger.
+expired_rows=100
+# taosd rejects all writes when less than 2 GiB are free (minimalDataDirGB). If less is free already, that setting is lower.
+write_limit=$((2 << 30)) margin=$((256 << 20))
+
+read_space() {
+  local blocks total size
+  read -r blocks total size < <(stat -f -c '%a %b %S' .) || fail 'cannot read the free space of the data volume'
+  free=$((blocks * size)) reserve=$((total * size / 10))
+}
+
+guard() {
+  read_space
+  [ "$reserve" -ge "$write_limit" ] || reserve=$write_limit
+  [ "$free" -lt $((reserve + margin)) ] || return 0
+  [ -z "$client" ] || { kill -KILL "$client"; wait "$client"; client=''; } 2> /dev/null
+  rm -rf "$unit"
+  fail "the export of database \`$database\` was stopped, because the data volume has only $((free >> 20)) MiB free. \
+$(((reserve + margin) >> 20)) MiB must stay free for TDengine. Expand the volume, so that it also has room for the dump."
+}
+
+# Succeeds if the logs show a complete dump. Otherwise, sets "problem".
+check_dump() {
+  local line counted=0 dumped=0 short='actual dump out: ([0-9]+), batch ([0-9]+)'
+  local count='The number of tables of .* is ([0-9]+)!' total='total ([0-9]+) table\(s\) of stable: '
+  while IFS= read -r line; do
+    if [[ $line =~ $short ]] && [ $((BASH_REMATCH[2] - BASH_REMATCH[1])) -le $expired_rows ]; then continue; fi
+    if [[ $line = *'ERROR: '* ]]; then problem="ERROR: ${line#*ERROR: }"; return 1; fi
+    if [[ $line =~ $count ]]; then counted=$((counted + BASH_REMATCH[1])); fi
+    if [[ $line =~ $total ]]; then dumped=$((dumped + BASH_REMATCH[1])); fi
+  done < <(cat "$err" "$out")
+  # taosdump counts the child tables before it lists them, and skips the tables beyond that count.
+  problem="it counted $counted child tables, but listed $dumped, because clients created or dropped tables"
+  [ $counted = $dumped ] || return
+  problem='it ended without a summary'
+  reported_rows out || return
+  problem='its files are missing'
+  local schemas=("$unit"/dump/taosdump.*/dbs.sql) data=("$unit"/dump/taosdump.*/data*/*.avro)
+  [ -s "$unit/dump/dbs.sql" ] && [ -s "${schemas[0]}" ] && { [ "$rows" = 0 ] || [ -s "${data[0]}" ]; }
+}
+
+# clean_schema FILE keeps only the header and the tables. An import runs each line as a statement, even a line of a table's comment.
+clean_schema() {
+  local line
+  while IFS= read -r line; do
+    if [[ $line = '#!'* || $line = 'CREATE '?(S)"TABLE IF NOT EXISTS \`$database\`."* ]]; then echo "$line"; fi
+  done < "$1" > "$result" && mv "$result" "$1"
+}
+
+dump() {
+  local attempt code
+  for attempt in 1 2 3; do
+    rm -rf "$unit/dump"
+    mkdir "$unit/dump" || exit
+    # Two threads instead of eight, because taosdump shares the CPU and memory limits of taosd.
+    run taosdump "${login[@]}" -e -T 2 -r "$result" -o "$unit/dump" "${selection[@]}"
+    code=$?
+    if check_dump; then
+      [ $code = 0 ] && clean_schema "$unit"/dump/taosdump.*/dbs.sql && echo "$rows" > "$unit/dump.rows" && return
+      problem="it exited with code $code"
+    fi
+  done
+  fail "taosdump failed $attempt times to export database \`$database\`: ${problem:0:600}"
+}
+
+# count_all [KIND TABLE NAMES EXPRESSIONS FILTER]... writes counts/N for each file. Most files have no rows, and starting one client
+# for each would take longer than the queries. A query that fails here is repeated by write_csv.
+count_all() {
+  local number
+  for ((number = 0; $# >= 5; number++)); do
+    [ "$1" != rows ] || echo "SELECT COUNT(*) FROM \`$database\`.$2 $5 >> $unit/counts/$number;"
+    shift 5
+  done > "$result"
+  [ ! -s "$result" ] || run taos "${login[@]}" -f "$result"
+}
+
+# count SOURCE sets "counted" to the number of rows in a table or subquery.
+count() {
+  rm -f "$result"
+  sql "SELECT COUNT(*) FROM $1 >> $result"
+  counted=0
+  [ "$rows" = 0 ] || counted=$(tail -n 1 "$result" | tr -d '\r')
+  [[ $counted =~ ^[0-9]+$ ]] || fail "taos returned no row count for $1"
+}
+
+# write_csv NUMBER KIND TABLE NAMES EXPRESSIONS FILTER
+write_csv() {
+  local file=$unit/$1.csv from="\`$database\`.$3 $6" select=SELECT source written lines=()
+  [ ! -e "$unit/counts/$1" ] || mapfile -t lines < "$unit/counts/$1"
+  [ "${lines[1]-}" != $'0\r' ] || return 0
+  source=$from
+  [ "$2" = rows ] || select='SELECT TAGS' source="(SELECT TAGS tbname FROM $from)"
+  count "$source"
+  [ "$counted" != 0 ] || return 0
+  sql "$select $5 FROM $from >> $file"
+  written=$rows
+  # taos reports success even if the query fails after its first row, or if a write to the file fails.
+  [ "$written" -ge "$counted" ] || count "$source"
+  [ $((written + expired_rows)) -ge "$counted" ] || fail "taos exported only $written of $counted rows from $from"
+  [ "$written" != 0 ] || return 0
+  [ "$(wc -l < "$file")" = $((written + 1)) ] || fail "$file does not contain the $written rows from $from"
+  # INSERT skips the header line, but CREATE TABLE rejects it.
+  [ "$2" = rows ] || { tail -n +2 "$file" > "$result" && mv "$result" "$file"; } || exit
+  printf '%s\0' "$2" "$3" "$4" "$written" > "$unit/$1.load" || exit
+}
+
+rm -rf "$unit"
+mkdir -p "$unit/counts" || exit
+read_space
+[ "$free" -ge $write_limit ] || write_limit=0 margin=$((reserve / 10))
+[ ${#selection[@]} = 1 ] || dump
+count_all "$@"
+for ((files = 0; $# >= 5; files++)); do
+  write_csv $files "${@:1:5}"
+  shift 5
+done
+rm -r "$unit/counts"
+guard
+# The import checks this list, which also marks the unit as complete.
+(cd "$unit" && printf '%s\n' dump.rows *.load | while read -r name; do [ ! -e "$name" ] || echo "$name"; done > contents)

@@ -1,0 +1,105 @@
+//! Quotes names and values from the database, and reads lists that can exceed the size limit of a response.
+
+use crate::backup::{AnswerTable, Answers, QueryResult, Unanswered};
+use crate::statement::Statement;
+
+/// The size limit of a page. Half of the client's limit of 16 MiB leaves room for the response's header.
+const PAGE_BYTES: usize = 8 << 20;
+
+/// The most bytes that JSON needs for one byte of text: `\u0001`.
+const JSON_EXPANSION: usize = 6;
+
+/// The longest table name, in bytes (`TSDB_TABLE_NAME_LEN`).
+pub(super) const NAME_BYTES: usize = 192;
+
+pub(super) fn identifier(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
+pub(super) fn path(database: &str, table: &str) -> String {
+    format!("{}.{}", identifier(database), identifier(table))
+}
+
+pub(super) fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\\', r"\\").replace('\'', r"\'"))
+}
+
+/// Returns the `COMMENT` option of a table after a space, or nothing for an empty comment.
+///
+/// TDengine stores a comment as it was written, with its escape sequences. Escaping the comment again would change it.
+pub(super) fn comment_option(comment: &str) -> String {
+    let fits = |quote: &char| {
+        let mut chars = comment.chars();
+        while let Some(it) = chars.next() {
+            if it == '\\' && chars.next().is_none() || it == *quote && chars.next() != Some(it) {
+                return false;
+            }
+        }
+        true
+    };
+    match ['\'', '"'].into_iter().find(fits) {
+        _ if comment.is_empty() => String::new(),
+        Some(quote) => format!(" COMMENT {quote}{comment}{quote}"),
+        None => format!(" COMMENT {}", literal(comment)),
+    }
+}
+
+/// A query whose rows are read in pages.
+pub(super) struct PagedList<'a> {
+    /// The query up to its `WHERE`.
+    pub select: &'a str,
+    pub filter: &'a str,
+    /// The unique text column by which the rows are ordered. Unlike an offset, it skips no row if a client drops a table.
+    pub key: &'a str,
+    /// The most bytes that the values of one row can have.
+    pub row_bytes: usize,
+}
+
+impl PagedList<'_> {
+    fn page_rows(&self) -> usize {
+        (PAGE_BYTES / (self.row_bytes * JSON_EXPANSION).max(1)).max(1)
+    }
+
+    /// Returns the query for the rows that follow the key `after`.
+    pub(super) fn page(&self, after: Option<&str>) -> Statement {
+        let (Self { select, filter, key, .. }, limit) = (self, self.page_rows());
+        let after = after.map(|it| format!(" AND {key} > {}", literal(it))).unwrap_or_default();
+        Statement::read(format!("{select} WHERE ({filter}){after} ORDER BY {key} LIMIT {limit}"))
+    }
+
+    /// Returns all pages. The loop ends because each page needs a response of its own, and no key may repeat.
+    pub(super) fn pages<'a>(&self, answers: &'a Answers) -> QueryResult<Vec<AnswerTable<'a>>> {
+        let (mut pages, mut keys) = (Vec::new(), Vec::<&str>::new());
+        loop {
+            let page = answers.table(&self.page(keys.last().copied()))?;
+            pages.push(page);
+            if page.table.rows.len() < self.page_rows() {
+                return Ok(pages);
+            }
+            let last = page.values([self.key])?.last().and_then(|[it]| it.as_str());
+            keys.push(last.filter(|it| !keys.contains(it)).ok_or_else(|| page.invalid(self.key))?);
+        }
+    }
+
+    pub(super) fn texts<const N: usize>(
+        &self,
+        answers: &Answers,
+        names: [&str; N],
+    ) -> QueryResult<Vec<[String; N]>> {
+        let pages = self.pages(answers)?.into_iter().map(|page| page.texts(names));
+        Ok(pages.collect::<QueryResult<Vec<_>>>()?.concat())
+    }
+}
+
+/// Collects the results of independent reads. Unlike `collect`, it requests the missing queries of all reads in one round.
+pub(super) fn gather<T>(reads: impl IntoIterator<Item = QueryResult<T>>) -> QueryResult<Vec<T>> {
+    let (mut results, mut missing) = (Vec::new(), Vec::new());
+    for read in reads {
+        match read {
+            Ok(result) => results.push(result),
+            Err(Unanswered::Queries(queries)) => missing.extend(queries),
+            Err(failure) => return Err(failure),
+        }
+    }
+    if missing.is_empty() { Ok(results) } else { Err(Unanswered::Queries(missing)) }
+}

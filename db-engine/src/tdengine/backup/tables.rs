@@ -1,0 +1,162 @@
+//! Reads the definitions of one database's tables and tag indexes.
+
+use std::collections::BTreeMap;
+
+use super::children::{self, ChildOptions};
+use super::schema::{TaosTable, TaosType};
+use super::sql::{self, NAME_BYTES, PagedList};
+use crate::backup::{
+    Answers, DatabaseDefinition, Definition, DefinitionPart, QueryResult, RestoreStage, TableShape,
+};
+use crate::statement::Statement;
+
+/// The most bytes in a row of a table list: two names, a comment of 1,024 bytes, the type and the TTL.
+const ROW_BYTES: usize = 2 * NAME_BYTES + 1024 + 32;
+
+#[derive(Default)]
+struct TableListing {
+    /// The comment of each supertable and normal table.
+    comments: BTreeMap<String, String>,
+    /// The options of the child tables, by supertable.
+    children: BTreeMap<String, ChildOptions>,
+    virtual_tables: Vec<String>,
+}
+
+/// Adds the tables to `database`, and returns what a backup omits of them.
+///
+/// The shapes have no columns, because the definitions contain them. The shape of a virtual table has no time column.
+pub(super) fn read(
+    database: &mut DatabaseDefinition,
+    answers: &Answers,
+) -> QueryResult<Vec<String>> {
+    let name = &database.name;
+    let listing = list(name, answers)?;
+    let describe = |(table, comment): (&String, &String)| {
+        let (table, definition) = describe(name, table, comment, answers)?;
+        let none = ChildOptions::new();
+        let options = listing.children.get(&table.name).unwrap_or(&none);
+        let children = children::read(name, &table, options, answers)?;
+        Ok((table, definition, children))
+    };
+    let (mut omitted, mut tables) = (Vec::new(), Vec::new());
+    for (table, definition, children) in sql::gather(listing.comments.iter().map(describe))? {
+        omitted.extend(rounded_values(name, &table));
+        database.definitions.push(definition);
+        database.definitions.extend(children);
+        tables.push(table);
+    }
+    database.definitions.extend(indexes(name, &tables, answers)?);
+    let virtual_tables = listing.virtual_tables.iter();
+    omitted.extend(virtual_tables.map(|it| format!("virtual table {}", sql::path(name, it))));
+    let shape = |(name, time_column)| TableShape { name, time_column, columns: Vec::new() };
+    let stored = tables.into_iter().map(|it| (it.name, Some(it.time)));
+    let all = stored.chain(listing.virtual_tables.into_iter().map(|name| (name, None)));
+    database.tables = all.map(shape).collect();
+    Ok(omitted)
+}
+
+fn list(database: &str, answers: &Answers) -> QueryResult<TableListing> {
+    let own = format!("db_name = {}", sql::literal(database));
+    let select = "SELECT * FROM information_schema.ins_stables";
+    let supertables = PagedList { select, filter: &own, key: "stable_name", row_bytes: ROW_BYTES };
+    let tables = PagedList {
+        select: "SELECT table_name, stable_name, `ttl`, table_comment, type FROM information_schema.ins_tables",
+        filter: &format!(
+            "{own} AND (stable_name IS NULL OR `ttl` > 0 OR LENGTH(table_comment) > 0)"
+        ),
+        key: "table_name",
+        row_bytes: ROW_BYTES,
+    };
+    answers.require([supertables.page(None), tables.page(None)])?;
+    let mut listing = TableListing::default();
+    for page in supertables.pages(answers)? {
+        // Releases without virtual tables lack the column.
+        let flags = page.texts(["isvirtual"]).unwrap_or_default();
+        for (at, [name, comment]) in
+            page.texts(["stable_name", "table_comment"])?.into_iter().enumerate()
+        {
+            match flags.get(at).is_some_and(|[flag]| flag == "true") {
+                true => listing.virtual_tables.push(name),
+                false => drop(listing.comments.insert(name, comment)),
+            }
+        }
+    }
+    let columns = ["table_name", "stable_name", "ttl", "table_comment", "type"];
+    for [name, parent, ttl, comment, kind] in tables.texts(answers, columns)? {
+        if !parent.is_empty() {
+            let ttl = ttl.parse::<u32>().ok().filter(|days| *days > 0);
+            let ttl = ttl.map(|days| format!(" TTL {days}")).unwrap_or_default();
+            let options = sql::comment_option(&comment) + &ttl;
+            listing.children.entry(parent).or_default().insert(name, options);
+        } else if kind.starts_with("VIRTUAL") {
+            listing.virtual_tables.push(name);
+        } else {
+            listing.comments.insert(name, comment);
+        }
+    }
+    Ok(listing)
+}
+
+fn describe(
+    database: &str,
+    name: &str,
+    comment: &str,
+    answers: &Answers,
+) -> QueryResult<(TaosTable, Definition)> {
+    let query = Statement::read(format!("SHOW CREATE TABLE {}", sql::path(database, name)));
+    let response = answers.table(&query)?;
+    let parse = || {
+        let statement = response.table.rows.first()?.get(1)?.as_str()?;
+        let text =
+            ["CREATE TABLE ", "CREATE STABLE "].iter().find_map(|it| statement.strip_prefix(it))?;
+        let (table, options) = TaosTable::parse(text).filter(|(table, _)| table.name == name)?;
+        let columns = text.strip_suffix(options)?;
+        // TDengine writes the comment between single quotes, even if the comment contains one.
+        let others = options.strip_prefix(&format!(" COMMENT '{comment}'")).unwrap_or(options);
+        let others = Some(others).filter(|it| !it.starts_with(" COMMENT"))?;
+        let definition =
+            table.definition(&[columns, &sql::comment_option(comment), others].concat());
+        Some((table, definition))
+    };
+    parse().ok_or_else(|| response.invalid("Create Table"))
+}
+
+/// Describes the values that a backup rounds, because TDengine's tools print them with too few digits.
+fn rounded_values(database: &str, table: &TaosTable) -> Vec<String> {
+    let path = sql::path(database, &table.name);
+    let mut rounded = Vec::new();
+    if table.needs_csv() && table.columns.iter().any(|it| it.kind == TaosType::Double) {
+        rounded.push(format!(
+            "the 17th significant digit of DOUBLE values in {path}, which has a DECIMAL column"
+        ));
+    }
+    if table.tags.iter().any(|it| it.kind == TaosType::Geometry) {
+        rounded.push(format!("digits after the 6th decimal place of GEOMETRY tags in {path}"));
+    }
+    rounded
+}
+
+/// Returns the tag indexes, except for the index on the first tag, which TDengine creates automatically.
+fn indexes(
+    database: &str,
+    tables: &[TaosTable],
+    answers: &Answers,
+) -> QueryResult<Vec<Definition>> {
+    let list = PagedList {
+        select: "SELECT index_name, table_name, column_name FROM information_schema.ins_indexes",
+        filter: &format!("db_name = {} AND index_type = 'tag_index'", sql::literal(database)),
+        key: "index_name",
+        row_bytes: 3 * NAME_BYTES,
+    };
+    let first_tags: BTreeMap<&String, &String> =
+        tables.iter().filter_map(|it| Some((&it.name, &it.tags.first()?.name))).collect();
+    let define = |[index, table, tag]: [String; 3]| {
+        first_tags.get(&table).filter(|first| ***first != tag)?;
+        let [index, table, tag] = [index, table, tag].map(|it| sql::identifier(&it));
+        let (key, start) = (format!("index/{table}.{tag}"), format!("CREATE INDEX {index} ON "));
+        let definition = Definition::new(key, RestoreStage::AfterRows, start);
+        Some(definition.then(DefinitionPart::Database, format!(".{table} ({tag})")))
+    };
+    let rows = list.texts(answers, ["index_name", "table_name", "column_name"])?;
+    Ok(rows.into_iter().filter_map(define).collect())
+}

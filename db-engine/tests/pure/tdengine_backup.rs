@@ -1,0 +1,228 @@
+//! TDengine's backups, tested against the recorded responses of a real server.
+
+mod scripts;
+
+use db_engine::backup::{
+    Answers, Backups, DatabaseDefinition, Definition, Definitions, Fingerprint, Instruction,
+    QueryResult, RestoreStage, TimeRange, Unanswered,
+};
+use db_engine::engine::HasEngineInfo;
+use db_engine::statement::{Answer, ResultTable, Statement};
+use db_engine::tdengine::{Tdengine, queries, rest};
+use db_engine::topology::{MemberState, Topology};
+use serde_json::{Value, json};
+
+const ROWS: TimeRange = TimeRange { start: 1_796_000_000_000_000, end: 1_796_000_000_000_008 };
+
+fn backups() -> &'static dyn Backups {
+    Tdengine.info().backups.unwrap()
+}
+
+fn recorded() -> Answers {
+    let parse = |line: &str| {
+        let line: Value = serde_json::from_str(line).unwrap();
+        let answer = rest::parse(200, line["answer"].to_string().as_bytes()).unwrap();
+        (Statement::read(line["sql"].as_str().unwrap()), answer)
+    };
+    Answers(include_str!("recorded/tdengine/backup.jsonl").lines().map(parse).collect())
+}
+
+/// Returns the recorded result of the only query that contains `part`.
+fn result<'a>(answers: &'a mut Answers, part: &str) -> &'a mut ResultTable {
+    let mut found = answers.0.iter_mut().filter(|(query, _)| query.text.contains(part));
+    match (found.next(), found.next()) {
+        (Some((_, Answer::ResultTable(table))), None) => table,
+        _ => panic!("not exactly one result for {part}"),
+    }
+}
+
+fn set(answers: &mut Answers, part: &str, column: &str, value: Value) {
+    let table = result(answers, part);
+    let at = table.column(column).unwrap();
+    table.rows.last_mut().unwrap()[at] = value;
+}
+
+fn definitions() -> Definitions {
+    backups().definitions(&recorded()).unwrap()
+}
+
+fn shop() -> DatabaseDefinition {
+    definitions().databases.remove(0)
+}
+
+fn topology() -> Topology {
+    let answers = recorded();
+    let responses = queries::topology_statements().into_iter().map(|it| answers.0[&it].clone());
+    queries::read(&responses.collect::<Vec<_>>()).unwrap()
+}
+
+fn text(definitions: &[Definition], key: &str) -> Option<String> {
+    Some(definitions.iter().find(|it| it.key == key)?.statement("`new`", "pw").text)
+}
+
+fn requested<T: std::fmt::Debug>(read: QueryResult<T>) -> Vec<Statement> {
+    match read {
+        Err(Unanswered::Queries(queries)) => queries,
+        other => panic!("no queries were requested: {other:?}"),
+    }
+}
+
+#[test]
+fn a_database_is_created_with_its_options_one_replica_and_no_expiry() {
+    let mut answers = recorded();
+    set(&mut answers, "ins_databases", "replica", json!(3));
+    let all = backups().definitions(&answers).unwrap();
+    let [shop] = &all.databases[..] else { panic!("the system databases are not left out") };
+    assert_eq!((shop.ticks_per_second, shop.retention_seconds), (1_000_000, Some(400 * 86_400)));
+    let create = text(&shop.definitions, "database").unwrap();
+    for part in ["`new` REPLICA 1 KEEP 153473760m VGROUPS 2 WAL_LEVEL 2", "CACHEMODEL 'both'"] {
+        assert!(create.contains(part), "{create}");
+    }
+    assert!(all.omitted[0].starts_with("`REPLICA 3` of database `shop`"));
+}
+
+#[test]
+fn keep_is_set_last_and_only_in_a_database_that_the_restore_created() {
+    let missing = |keep: &str| {
+        let mut answers = recorded();
+        set(&mut answers, "ins_databases", "keep", json!(keep));
+        let found = backups().definitions(&answers).unwrap().databases.remove(0).definitions;
+        let wanted = shop().definitions;
+        let missing = Definition::missing(&wanted, &found).into_iter();
+        missing.map(|it| (it.stage, it.statement("`new`", "").text)).collect::<Vec<_>>()
+    };
+    let alter = "ALTER DATABASE `new` KEEP 576000m,576000m,576000m".to_owned();
+    assert_eq!(missing("106579d,106579d,106579d"), [(RestoreStage::Last, alter)]);
+    assert_eq!(missing("9000d,9000d,9000d"), []);
+}
+
+#[test]
+fn only_child_tables_that_a_dump_would_change_have_a_definition() {
+    let all = shop().definitions;
+    let child = |name: &str| {
+        let start = format!("CREATE TABLE IF NOT EXISTS `new`.`{name}` USING `new`.`m` TAGS ");
+        text(&all, &format!("child/{name}")).map(|it| it.strip_prefix(&start).unwrap().to_owned())
+    };
+    assert_eq!(child("plain"), None);
+    assert_eq!(child("brief").unwrap(), "('c', 1) TTL 30");
+    assert_eq!(child("exact").unwrap(), "('b', 48.1371549)");
+    assert_eq!(child("quoted").unwrap(), r"('o\'x\\', NULL)");
+    assert!(text(&all, "table/m").unwrap().ends_with(r#"`lat` DOUBLE) COMMENT "it's""#));
+    assert_eq!(
+        text(&all, "index/`m`.`lat`").unwrap(),
+        "CREATE INDEX `by_lat` ON `new`.`m` (`lat`)"
+    );
+    assert_eq!(text(&all, "index/`m`.`site`"), None);
+}
+
+#[test]
+fn users_privileges_and_topics_are_defined_or_listed_as_omitted() {
+    let Definitions { global, omitted, .. } = definitions();
+    let texts: Vec<String> = global.iter().map(|it| it.statement("", "pw").text).collect();
+    let expected = [
+        "CREATE USER `reader` PASS 'pw' SYSINFO 0",
+        "ALTER USER `reader` ENABLE 0",
+        "create topic prices as select ts, v from shop.m",
+        "GRANT READ ON `shop`.* TO `reader`",
+    ];
+    assert_eq!(texts, expected);
+    assert_eq!(omitted[0], "virtual table `shop`.`vt`");
+    assert!(omitted[1].starts_with("topic `bare` ("), "{omitted:?}");
+}
+
+#[test]
+fn a_privilege_is_not_granted_without_its_condition() {
+    let mut answers = recorded();
+    result(&mut answers, "ins_user_privileges").rows.retain(|row| row[0] == "reader");
+    set(&mut answers, "ins_user_privileges", "condition", json!("`site` = 'a'"));
+    let all = backups().definitions(&answers).unwrap();
+    assert!(all.global.iter().all(|it| !it.key.starts_with("privilege/")));
+    assert!(all.omitted.contains(&"a read privilege of user `reader` on `shop`".to_owned()));
+}
+
+#[test]
+fn a_full_page_is_followed_by_a_query_for_the_next_page() {
+    let mut answers = recorded();
+    let row = |at| {
+        vec![json!(format!("t'{at:03}")), json!("m"), json!(1), Value::Null, json!("CHILD_TABLE")]
+    };
+    result(&mut answers, "ins_tables").rows = (0..970).map(row).collect();
+    let next = requested(backups().definitions(&answers));
+    assert!(next[0].text.ends_with(r"AND table_name > 't\'969' ORDER BY table_name LIMIT 970"));
+}
+
+#[test]
+fn the_fingerprint_covers_every_column_and_tag_in_one_round() {
+    assert_eq!(backups().time_bounds(&shop(), &recorded()), Ok(Some(ROWS)));
+    assert_eq!(requested(backups().fingerprint(&shop(), ROWS, &Answers::default())).len(), 2);
+    let fingerprint = backups().fingerprint(&shop(), ROWS, &recorded()).unwrap();
+    let counts: Vec<String> =
+        fingerprint.iter().map(|(name, it)| format!("{name} {}", it.count)).collect();
+    let expected = "`a, (b)`.`k)` 1; `a, (b)`.`price` 1; `a, (b)`.`ts` 1; \
+                    `m`.`lat` 2; `m`.`n` 2; `m`.`site` 2; `m`.`ts` 2; `m`.`v` 1; `m`.tbname 2";
+    assert_eq!(counts.join("; "), expected);
+}
+
+#[test]
+fn a_large_magnitude_does_not_hide_a_changed_checksum() {
+    let fingerprint = |checksum: i64| -> Fingerprint {
+        let mut answers = recorded();
+        let row = &mut result(&mut answers, "COUNT(`v`)").rows[0];
+        (row[3], row[4]) = (json!(checksum), json!(1e160));
+        backups().fingerprint(&shop(), ROWS, &answers).unwrap()
+    };
+    for checksum in [0, 499_977, i64::MAX - 1] {
+        assert!(!fingerprint(checksum)["`m`.`v`"].matches(&fingerprint(checksum + 1)["`m`.`v`"]));
+    }
+}
+
+#[test]
+fn a_database_stays_with_its_member_until_that_member_stops() {
+    let mut topology = topology();
+    let member = topology.members.pop_first().unwrap().1;
+    topology.members.extend((0..4).map(|at| (format!("td-{at}.test"), member.clone())));
+    let units = |topology: &Topology| backups().units(topology, &definitions(), false);
+    let chosen = units(&topology).unwrap().remove(0);
+    assert_eq!(chosen.directory, "db-shop");
+    let other = topology.members.keys().find(|it| **it != chosen.member).unwrap().clone();
+    topology.members.remove(&other);
+    assert_eq!(units(&topology).unwrap()[0], chosen);
+    topology.members.get_mut(&chosen.member).unwrap().state = MemberState::Unknown;
+    assert_ne!(units(&topology).unwrap()[0].member, chosen.member);
+    topology.sole_replicas.insert(chosen.member, [("shop".to_owned(), vec![2])].into());
+    assert!(units(&topology).unwrap_err().contains("has the only replica"));
+}
+
+#[test]
+fn tables_that_cannot_be_exported_are_an_error() {
+    let error = |from: &str, to: &str| {
+        let changed = serde_json::to_string(&definitions()).unwrap().replace(from, to);
+        backups().units(&topology(), &serde_json::from_str(&changed).unwrap(), false).unwrap_err()
+    };
+    assert!(error("`k)` INT", "`k)` GEOMETRY(64)").contains("combines DECIMAL with GEOMETRY"));
+    assert!(error("`v` DOUBLE", "`v` BLOB").contains("has a column whose type"));
+    assert!(error("`price`", r"`x\nDROP DATABASE shop`").contains("control character"));
+    assert!(error(".`m` (`ts`", ".`-A` (`ts`").contains("would read as an option"));
+    assert!(
+        error(r#""name":"shop""#, r#""name":"a,b""#).contains("does not support the database name")
+    );
+    assert!(backups().check_rename("shop", "Shop-2").is_ok());
+    assert!(backups().check_rename("shop", "a|b=c").is_err());
+}
+
+#[test]
+fn decimal_tables_and_values_that_taosdump_loses_are_exported_as_csv() {
+    let units = backups().units(&topology(), &definitions(), false).unwrap();
+    let instructions = backups().export(1, &units, &definitions());
+    let [Instruction::Script { arguments, .. }] = &instructions[..] else {
+        panic!("not one script")
+    };
+    assert_eq!(arguments[..4], ["db-shop", "shop", "1", "m"]);
+    let files: Vec<[&str; 3]> =
+        arguments[4..].chunks(5).map(|it| [&*it[1], &it[2], &it[4]]).collect();
+    let expected = [
+        ["`a, (b)`", "`ts`, `k)`, `price`", ""],
+        ["`m`", "tbname, `ts`, `n`", "WHERE LENGTH(`n`) = 0"],
+    ];
+    assert_eq!(files, expected);
+}

@@ -1,0 +1,121 @@
+//! The export and import scripts, run by bash. Shell functions replace TDengine's clients, and print what 3.3.6.6 printed.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use db_engine::backup::{DatabaseDefinition, Definitions, ExportUnit, Instruction};
+
+use super::backups;
+
+/// The volume has 100 GiB, and the file `free` holds its free GiB. Each scenario defines `during`, which runs inside taosdump.
+const FAKES: &str = r#"
+echo 50 > free
+sleep() { command sleep 0.01; }
+stat() { echo "$(< free) 100 $((1 << 30))"; }
+taosdump() {
+  local dump=files/db/dump/taosdump.1
+  mkdir -p $dump/data0-0
+  echo x | tee files/db/dump/dbs.sql > $dump/data0-0/shop.1.avro
+  printf '%s\n' '#!charset: UTF-8' 'CREATE TABLE IF NOT EXISTS `shop`.`m` COMMENT' 'DROP DATABASE shop' > $dump/dbs.sql
+  echo 'INFO: The number of tables of m is 2!'
+  echo "OK: total ${listed-2} table(s) of stable: m schema dumped." >&2
+  during
+  echo 'OK: 5000 row(s) dumped out!' >&2
+}
+"#;
+
+struct Staging(PathBuf);
+
+impl Staging {
+    fn new(name: &str) -> Self {
+        let path =
+            std::env::temp_dir().join(format!("tsinfra-td-backup-{}-{name}", std::process::id()));
+        std::fs::create_dir_all(path.join("files")).unwrap();
+        Self(path)
+    }
+
+    /// Returns the script's error output if it fails.
+    fn run(&self, instructions: &[Instruction], scenario: &str) -> Result<(), String> {
+        let [Instruction::Script { text, arguments }] = instructions else {
+            panic!("not one script")
+        };
+        let finished = Command::new("bash")
+            .args(["-c", &format!("{FAKES}{scenario}\n{text}"), "bash"])
+            .args(arguments)
+            .current_dir(&self.0)
+            .envs([("TAOS_FQDN", "td-0.test"), ("TAOS_SERVER_PORT", "6030")])
+            .envs([("TSINFRA_USER", "root"), ("TSINFRA_PASSWORD", "s3cret*")])
+            .output()
+            .unwrap();
+        if finished.status.success() {
+            Ok(())
+        } else {
+            Err(String::from_utf8(finished.stderr).unwrap())
+        }
+    }
+
+    fn export(&self, scenario: &str) -> Result<(), String> {
+        self.run(&backups().export(1, &[unit()], &Definitions::default()), scenario)
+    }
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        std::fs::remove_dir_all(&self.0).unwrap();
+    }
+}
+
+fn unit() -> ExportUnit {
+    ExportUnit {
+        member: "td-0.test".to_owned(),
+        directory: "db".to_owned(),
+        database: "shop".to_owned(),
+    }
+}
+
+#[test]
+fn an_incomplete_dump_fails_although_taosdump_exits_with_code_0() {
+    let staging = Staging::new("incomplete");
+    let short =
+        |rows| format!("during() {{ echo 'ERROR: actual dump out: {rows}, batch 5000' >&2; }}");
+    assert_eq!(staging.export(&short(4990)), Ok(()));
+    for (scenario, message) in [
+        (&*short(904), "actual dump out: 904"),
+        ("listed=3; during() { :; }", "counted 2 child tables, but listed 3"),
+        ("during() { exit 0; }", "without a summary"),
+        ("during() { rm files/db/dump/*/data0-0/*; }", "its files are missing"),
+        (r#"during() { echo "ERROR: bad $TSINFRA_PASSWORD" >&2; }"#, "ERROR: bad ****\n"),
+    ] {
+        let error = staging.export(scenario).unwrap_err();
+        assert!(error.contains(message), "{error}");
+    }
+}
+
+#[test]
+fn a_hanging_dump_is_stopped_and_deleted_before_the_volume_is_90_percent_full() {
+    let staging = Staging::new("full");
+    let error =
+        staging.export("during() { echo 10 > next; mv next free; exec sleep 60; }").unwrap_err();
+    assert!(error.contains("has only 10240 MiB free. 10496 MiB must stay free"), "{error}");
+    assert!(!staging.0.join("files/db").exists());
+}
+
+#[test]
+fn an_import_must_load_every_row_and_runs_no_line_of_a_comment() {
+    let staging = Staging::new("import");
+    staging.export("during() { :; }").unwrap();
+    let schema = std::fs::read_to_string(staging.0.join("files/db/dump/taosdump.1/dbs.sql"));
+    assert_eq!(
+        schema.unwrap(),
+        "#!charset: UTF-8\nCREATE TABLE IF NOT EXISTS `shop`.`m` COMMENT\n"
+    );
+    let target = DatabaseDefinition { name: "new".to_owned(), ..DatabaseDefinition::default() };
+    let import = |rows: u32| {
+        let fake = format!(
+            "taosdump() {{ [[ $* = *'-W shop=new' ]] && echo 'OK: {rows} row(s) dumped in!' >&2; }}"
+        );
+        staging.run(&backups().import(1, &unit(), &target), &fake)
+    };
+    assert_eq!(import(5000), Ok(()));
+    assert!(import(4999).unwrap_err().contains("imported only 4999 of 5000 rows"));
+}
