@@ -152,6 +152,30 @@ impl Simulated {
         self.inner_mut().answer(address, statement, now_ms)
     }
 
+    /// Creates a database with default options unless it exists, as a restore does.
+    ///
+    /// # Errors
+    /// Why the cluster cannot create the database.
+    pub fn restore_database(&mut self, name: &str) -> Result<(), String> {
+        match self {
+            Self::Iotdb(sim) => sim.restore_database(name),
+            Self::Tdengine(sim) => return sim.restore_database(name),
+            Self::Kaiwudb(sim) => sim.restore_database(name),
+        }
+        Ok(())
+    }
+
+    /// Adds a data region of `bytes` to a database, if the engine creates regions for the files that it loads (IoTDB).
+    ///
+    /// # Errors
+    /// Why the cluster cannot create the region.
+    pub fn restore_region(&mut self, database: &str, bytes: u64) -> Result<(), String> {
+        match self {
+            Self::Iotdb(sim) => sim.restore_region(database, bytes),
+            Self::Tdengine(_) | Self::Kaiwudb(_) => Ok(()),
+        }
+    }
+
     /// Writes data until the cluster has the requested regions.
     pub fn load(&mut self, load: Load) -> Result<(), LoadError> {
         self.inner_mut().load(load)

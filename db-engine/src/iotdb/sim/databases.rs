@@ -65,6 +65,12 @@ impl IotdbSim {
         Some(Answer::Accepted)
     }
 
+    pub(crate) fn restore_database(&mut self, name: &str) {
+        if !self.databases.iter().any(|it| it == name) {
+            self.databases.push(name.to_owned());
+        }
+    }
+
     /// Puts the databases that have regions first, because regions refer to them by index, and keeps the other databases.
     pub(super) fn list_databases_first(&mut self, first: Vec<String>) {
         let mut others = std::mem::replace(&mut self.databases, first);

@@ -138,6 +138,39 @@ impl IotdbSim {
         Ok(())
     }
 
+    /// Adds a data region, and the database's schema region if it has none, on the writable DataNodes with the fewest replicas.
+    pub(crate) fn restore_region(&mut self, name: &str, bytes: u64) -> Result<(), String> {
+        let database = self.databases.iter().position(|it| it == name);
+        let database = database.ok_or_else(|| format!("database {name} does not exist"))?;
+        let writable: Vec<i64> = self.data_nodes().filter(|id| !self.is_read_only(*id)).collect();
+        let schema = (true, self.bootstrap.schema_replication, 0);
+        let schema = (self.regions.group_counts(database).0 == 0).then_some(schema);
+        for (is_schema, replicas, bytes) in
+            schema.into_iter().chain([(false, self.bootstrap.data_replication, bytes)])
+        {
+            let counts =
+                self.regions.counts(&writable).into_iter().map(|(schema, data)| (data, schema));
+            let emptiest: BTreeSet<_> = counts.zip(writable.iter().copied()).collect();
+            let nodes: Vec<i64> =
+                emptiest.into_iter().map(|it| it.1).take(replicas as usize).collect();
+            if nodes.len() < replicas as usize {
+                return Err(format!("too few DataNodes for {replicas} replicas"));
+            }
+            let id = self.regions.0.last().and_then(|it| Some(it.id? + 1));
+            Arc::make_mut(&mut self.regions.0).push(Region {
+                id,
+                is_schema,
+                database: u32::try_from(database).unwrap_or(u32::MAX),
+                bytes,
+                partitions: u64::from(!is_schema),
+                nodes,
+                copies: BTreeMap::new(),
+                migration: None,
+            });
+        }
+        Ok(())
+    }
+
     /// Copies the regions of an observed cluster to the nodes with the same addresses. Replicas at other addresses are dropped.
     pub fn adopt_replicas(&mut self, observed: &ReplicaMap) {
         let ids: BTreeMap<&str, i64> =

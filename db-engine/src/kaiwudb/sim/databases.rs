@@ -52,6 +52,13 @@ impl KaiwudbSim {
         Answer::Accepted
     }
 
+    pub(crate) fn restore_database(&mut self, name: &str) {
+        if !BUILT_IN.contains(&name) {
+            let database = KaiwudbDatabase { is_relational: false, keep_days: 0, replicas: None };
+            self.databases.entry(name.to_owned()).or_insert(database);
+        }
+    }
+
     /// Simulates `ALTER TS DATABASE "name" SET RETENTIONS = 90d`.
     pub(super) fn set_retentions(&mut self, text: &str) -> Answer {
         let arguments = text.strip_prefix("ALTER TS DATABASE ");

@@ -18,7 +18,19 @@ impl TdengineSim {
     /// # Errors
     /// [`LoadError`] if the cluster is not bootstrapped, is already loaded or lacks capacity.
     pub fn load(&mut self, load: Load) -> Result<(), LoadError> {
-        let name = |index: u32| format!("load{index}");
+        self.add_databases(load, |index| format!("load{index}"))
+    }
+
+    /// Adds a database with two empty vgroups, which is the default of `CREATE DATABASE`.
+    pub(crate) fn restore_database(&mut self, name: &str) -> Result<(), String> {
+        let empty = Load { databases: 1, groups: 2, bytes: 0, partitions: 0 };
+        match self.add_databases(empty, |_| name.to_owned()) {
+            Ok(()) | Err(LoadError::HasData) => Ok(()),
+            Err(LoadError::Absent | LoadError::NoCapacity) => Err("Out of dnodes".to_owned()),
+        }
+    }
+
+    fn add_databases(&mut self, load: Load, name: impl Fn(u32) -> String) -> Result<(), LoadError> {
         let seed = self.hosts.get(&self.bootstrap.seed).and_then(Host::identity);
         let Some(cluster) = seed.and_then(|home| self.clusters.get_mut(home.cluster)) else {
             return Err(LoadError::Absent);
