@@ -12,6 +12,7 @@
 //! - the pod lifecycle: image pull, init containers, start, readiness and stop
 //! - node ports, load balancers and the status of disruption budgets
 //! - the members of the databases
+//! - backups: the Jobs that run restic, their repositories, and rows that derive from the loaded regions
 //!
 //! Not modeled:
 //! - admission webhooks and policies, Pod Security (except for host paths in Jobs), quotas, limit ranges, service accounts and
@@ -19,10 +20,10 @@
 //! - eviction, and therefore the enforcement of disruption budgets; percentages in budgets
 //! - nodes that fill up or fail spontaneously (`tsinfra sandbox fail`, tests and rehearsals inject failures)
 //! - real probes (a pod is Ready when its database is)
-//! - CronJobs, and Jobs other than directory helpers (which have one pod at a time and a deadline, but no TTL or back-off)
+//! - CronJobs, and Jobs other than tsinfra's own (which have one pod at a time and a deadline, but no back-off)
 //! - PVC retention policies other than Retain, a default StorageClass, and binding delays
 //! - controller revisions (a lost pod returns with the newest template, even during a rollout)
-//! - pod affinity, scheduling preferences and priorities
+//! - pod affinity other than to one named pod, scheduling preferences and priorities
 //! - a PVC that is emptied or lost under a running database
 //! - field ownership by operation and subresource
 
@@ -38,6 +39,7 @@ mod certificates;
 mod databases;
 mod replication;
 mod directories;
+mod backups;
 mod prerequisites;
 mod from_observed;
 mod faults;
@@ -55,6 +57,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use api_server::errors::SimApiError;
+pub use backups::state::SimBackups;
 pub use cluster::{PodLifecycle, PodStage, SimCluster, SimEvent};
 pub use db_engine::simulated::{Load, LoadError};
 pub use directory_state::Directories;
@@ -65,6 +68,7 @@ pub use store::SandboxError;
 use store::Store;
 use views::ViewCache;
 
+use tsinfra_core::backup::request::{DataRequest, DataResponse};
 use tsinfra_core::inventory::Inventory;
 use tsinfra_core::k8s::object::{FIELD_MANAGER, Labels, ObjectKey};
 use tsinfra_core::observed::{DatabaseScope, DatabaseView, ObjectVersion, Observed, ReadScope};
@@ -461,6 +465,11 @@ impl World for Sandbox {
         })?;
         // A simulated database always responds, even to a long-running statement.
         Ok(matches!(action, Action::Execute { .. }).then_some(StepOutput::StatementAccepted))
+    }
+
+    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
+        self.transfer(self, request).await;
+        self.serve(request)
     }
 
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), WriteError> {

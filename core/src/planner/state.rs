@@ -89,7 +89,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
                 ClusterRestore::Due(..) => drop(entry.restoring.insert(String::new())),
                 ClusterRestore::Abandoned { is_confirmed: false } => {}
                 ClusterRestore::Abandoned { .. } | ClusterRestore::None => {
-                    drop(entry.restoring.remove(""))
+                    entry.restoring.remove("");
                 }
             }
         }

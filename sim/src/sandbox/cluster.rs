@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+use super::backups::state::SimBackups;
 use super::controllers::idle::IdleTracker;
 use super::copy_on_write::CopyOnWrite;
 use super::directory_state::Directories;
@@ -23,7 +24,7 @@ use tsinfra_core::observed::{LiveObject, Managers, WarningEvent};
 /// The format version of the saved state. A file with a higher version is refused.
 pub(super) const FORMAT: u32 = 1;
 /// The start of virtual time: 2026-01-01T00:00:00Z.
-const EPOCH_SECONDS: i64 = 1_767_225_600;
+pub(super) const EPOCH_SECONDS: i64 = 1_767_225_600;
 /// The lifetime of an event, one hour as in Kubernetes.
 const EVENT_TTL_MS: u64 = 3_600_000;
 
@@ -55,6 +56,8 @@ pub struct SimCluster {
     pub directories: CopyOnWrite<Directories>,
     #[serde(rename = "trouble", default)]
     pub faults: InjectedFaults,
+    #[serde(default, skip_serializing_if = "SimBackups::is_unused")]
+    pub backups: CopyOnWrite<SimBackups>,
     /// A cache that records which simulated controllers have no work, so that a simulation step can skip them.
     #[serde(skip)]
     pub(super) idle_tracker: IdleTracker,
@@ -111,6 +114,7 @@ impl SimCluster {
             events: CopyOnWrite::default(),
             directories: CopyOnWrite::default(),
             faults: InjectedFaults::default(),
+            backups: CopyOnWrite::default(),
             idle_tracker: IdleTracker::default(),
         }
     }

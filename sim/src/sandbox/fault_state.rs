@@ -111,4 +111,8 @@ pub enum FaultTarget {
     Member(ObjectKey),
     /// A database, `namespace/cluster`, that does not respond.
     Database(String),
+    /// All backup repositories, which do not respond.
+    Repository,
+    /// The files in all backup repositories, which fail their checksums.
+    RepositoryData,
 }

@@ -116,6 +116,8 @@ impl SimCluster {
             }
             FaultTarget::Member(pod) => drop(self.faults.crashing.remove(pod)),
             FaultTarget::Database(database) => drop(self.faults.databases.remove(database)),
+            FaultTarget::Repository => self.backups.is_unreachable = false,
+            FaultTarget::RepositoryData => self.backups.is_corrupt = false,
         }
         self.idle_tracker.wake_all();
         self.revision += 1;
@@ -124,6 +126,7 @@ impl SimCluster {
     pub fn clear_faults(&mut self) {
         nodes::recover_nodes(self, u64::MAX);
         self.faults = InjectedFaults::default();
+        (self.backups.is_unreachable, self.backups.is_corrupt) = (false, false);
         self.idle_tracker.wake_all();
         self.revision += 1;
     }

@@ -17,12 +17,17 @@ const INDEFINITELY: Duration = Duration::from_secs(3650 * 24 * 3600);
 const DETECTION_TIME: Duration = Duration::from_secs(600);
 
 impl SimCluster {
-    /// Finds the node, zone, pod or database cluster (`cluster.NAME`) that `name` refers to.
+    /// Finds the node, zone, pod, database cluster (`cluster.NAME`) or repository fault that `name` refers to.
     ///
     /// # Errors
     ///
     /// Returns a message that lists the candidates if the name is unknown or ambiguous.
     pub fn find_fault_target(&self, name: &str) -> Result<FaultTarget, String> {
+        match name {
+            "repository" => return Ok(FaultTarget::Repository),
+            "repository-data" => return Ok(FaultTarget::RepositoryData),
+            _ => {}
+        }
         let nodes = self.keys_of(Kind::Node).into_iter();
         let nodes =
             nodes.map(|key| ([key.name.clone(), key.to_string()], FaultTarget::Node(key.name)));
@@ -67,18 +72,22 @@ impl SimCluster {
             FaultTarget::Database(database) => {
                 self.fail_database(database, DatabaseFault::Unresponsive, INDEFINITELY)
             }
+            FaultTarget::Repository => self.backups.is_unreachable = true,
+            FaultTarget::RepositoryData => self.backups.is_corrupt = true,
         }
         self.advance(DETECTION_TIME);
     }
 
     /// Ends the injected failure of `target`, or all failures if `target` is `None`. Returns true if a failure was active.
     pub fn recover(&mut self, target: Option<&FaultTarget>) -> bool {
-        let before = self.remaining_faults();
+        let faults =
+            |it: &Self| (it.remaining_faults(), it.backups.is_unreachable, it.backups.is_corrupt);
+        let before = faults(self);
         match target {
             Some(target) => self.clear_fault(target),
             None => self.clear_faults(),
         }
-        let has_ended = self.remaining_faults() != before;
+        let has_ended = faults(self) != before;
         self.advance(DETECTION_TIME);
         has_ended
     }

@@ -1,9 +1,10 @@
-//! The nodes, node labels and StorageClasses that a cluster administrator provides before a stack is applied.
+//! The nodes, node labels, StorageClasses and PVCs that a cluster administrator provides before a stack is applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
+use super::api_server::requests;
 use super::api_server::selectors::has_labels;
 use super::cluster::SimCluster;
 use super::controllers::nodes::{NODE_CPUS, NODE_MAX_PODS, NODE_MEMORY_GIB, add_node};
@@ -26,6 +27,8 @@ pub struct Prerequisites {
     pub classes: BTreeMap<String, String>,
     /// True if every node must be in a zone.
     pub has_zones: bool,
+    /// The PVCs that hold backup repositories.
+    pub repository_claims: BTreeSet<ObjectKey>,
 }
 
 impl Prerequisites {
@@ -84,6 +87,13 @@ impl Prerequisites {
             let required = MIN_NODES.max(nodes_needed(&pool));
             prerequisites.node_groups.push((pool.pod.node_selector, required));
         }
+        let restored =
+            stack.clusters.values().filter_map(|it| Some(&it.restore.as_ref()?.repository));
+        let repositories = stack.backups.values().map(|it| &it.repository).chain(restored);
+        let claim =
+            |name| ObjectKey::namespaced(Kind::PersistentVolumeClaim, &stack.namespace, name);
+        prerequisites.repository_claims =
+            repositories.filter_map(|it| it.claim.as_deref()).map(claim).collect();
         prerequisites
     }
 
@@ -165,6 +175,9 @@ pub(super) fn add_missing(cluster: &mut SimCluster, prerequisites: &Prerequisite
     for (name, policy) in &prerequisites.classes {
         add_class(cluster, name, policy);
     }
+    for claim in &prerequisites.repository_claims {
+        add_shared_claim(cluster, claim);
+    }
 }
 
 /// Makes `at_least` nodes match `labels`: first labels existing nodes that have no conflicting value, then adds new nodes.
@@ -212,4 +225,30 @@ fn add_class(cluster: &mut SimCluster, name: &str, policy: &str) {
         "allowVolumeExpansion": true,
     });
     cluster.insert(&key, value, "sandbox");
+}
+
+/// Adds a `ReadWriteMany` PVC with its NFS volume, and its namespace if that is missing too.
+fn add_shared_claim(cluster: &mut SimCluster, claim: &ObjectKey) {
+    if cluster.get(claim).is_some() {
+        return;
+    }
+    let namespace = claim.namespace.as_deref().unwrap_or_default();
+    let volume = format!("nfs-{}", cluster.next_uid());
+    let (modes, size) = (json!(["ReadWriteMany"]), json!({ "storage": "10Ti" }));
+    let nfs = json!({ "server": "nfs.sandbox", "path": format!("/{volume}") });
+    let wanted =
+        json!({ "accessModes": modes, "resources": { "requests": size }, "volumeName": volume });
+    let offered = json!({ "accessModes": modes, "capacity": size, "nfs": nfs });
+    let all = [
+        (ObjectKey::cluster_scoped(Kind::Namespace, namespace), json!({})),
+        (claim.clone(), wanted),
+        (ObjectKey::cluster_scoped(Kind::PersistentVolume, volume), offered),
+    ];
+    for (key, spec) in all {
+        // The namespace may exist already.
+        let created = requests::create(cluster, &key, &json!({ "spec": spec }), "sandbox");
+        if created.is_err() && key == *claim {
+            return;
+        }
+    }
 }

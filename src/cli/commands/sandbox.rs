@@ -30,6 +30,10 @@ Examples:
   # Make the database stop responding
   tsinfra sandbox fail cluster.db
 
+  # Make the backup repositories unreachable, or corrupt their files
+  tsinfra sandbox fail repository
+  tsinfra sandbox fail repository-data
+
   # Clear one failure (omit the name to clear all failures)
   tsinfra sandbox recover worker-2
 
@@ -52,14 +56,14 @@ pub(crate) struct SandboxOptions {
 /// The subcommands of `sandbox`.
 #[derive(Debug, Subcommand)]
 enum SandboxCommand {
-    /// Make a node, a zone, a member or a database fail until you run `recover`
+    /// Make a node, a zone, a member, a database or the backup repositories fail until you run `recover`
     Fail {
-        /// Node name, zone, pod name, or `cluster.NAME`
+        /// Node name, zone, pod name, `cluster.NAME`, `repository` or `repository-data`
         name: String,
     },
     /// Clear a failure
     Recover {
-        /// Node name, zone, pod name, or `cluster.NAME` [default: all failures]
+        /// Node name, zone, pod name, `cluster.NAME`, `repository` or `repository-data` [default: all failures]
         name: Option<String>,
     },
     /// Mark a node as unschedulable
@@ -117,6 +121,8 @@ pub(crate) fn run(
                 }
                 FaultTarget::Member(_) => "now crashes on every start",
                 FaultTarget::Database(_) => "no longer responds",
+                FaultTarget::Repository => "is unreachable for all backups and restores",
+                FaultTarget::RepositoryData => "is corrupt, so restores and drills fail",
             };
             format!("{name} {effect}. To undo, run `tsinfra sandbox recover {name}`.")
         }

@@ -63,7 +63,7 @@ pub(crate) fn create(
     Ok(())
 }
 
-/// Compare-and-swap: creates the object if `version` is `None`. Otherwise replaces its labels, annotations and spec, if
+/// Compare-and-swap: creates the object if `version` is `None`. Otherwise replaces its metadata and content, if
 /// it still has that version.
 pub(crate) fn compare_and_swap(
     cluster: &mut SimCluster,
@@ -79,7 +79,11 @@ pub(crate) fn compare_and_swap(
         for section in ["labels", "annotations"] {
             live["metadata"][section] = manifest["metadata"][section].clone();
         }
-        live["spec"] = manifest["spec"].clone();
+        let content = if key.kind == Kind::ConfigMap { "data" } else { "spec" };
+        live[content] = manifest[content].clone();
+        if let Some(owners) = manifest["metadata"].get("ownerReferences") {
+            live["metadata"]["ownerReferences"] = owners.clone();
+        }
     });
     Ok(())
 }
@@ -255,6 +259,13 @@ pub(crate) fn begin_deletion(cluster: &mut SimCluster, key: &ObjectKey) {
         key.kind,
         Kind::Namespace | Kind::Pod | Kind::PersistentVolumeClaim | Kind::PersistentVolume
     );
+    if key.kind == Kind::ConfigMap {
+        // The garbage collector deletes the lists of backups together with the stack's state.
+        let owner = cluster.get(key).map(uid);
+        let is_owned =
+            |_: &ObjectKey, it: &Value| Some(text(it, "/metadata/ownerReferences/0/uid")) == owner;
+        cluster.keys_where(Kind::ConfigMap, is_owned).iter().for_each(|it| cluster.remove(it));
+    }
     if !needs_cleanup {
         cluster.remove(key);
         return;

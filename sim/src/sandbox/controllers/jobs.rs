@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::sandbox::api_server::requests;
+use crate::sandbox::backups::workers;
 use crate::sandbox::cluster::{SimCluster, is_terminating, uid};
 use crate::sandbox::controllers::stateful_sets::{CONTROLLER_MANAGER, owner_uid};
 use crate::sandbox::values::{at, list, put, text};
@@ -12,6 +13,7 @@ use tsinfra_core::names;
 use tsinfra_core::plan::actions::job;
 
 pub(crate) fn run(cluster: &mut SimCluster) {
+    workers::run(cluster);
     for key in cluster.keys_where(Kind::Job, |_, job| is_active(job)) {
         if let Some(live) = cluster.get_shared(&key) {
             reconcile(cluster, &key, &live.value);
@@ -78,9 +80,12 @@ fn reconcile(cluster: &mut SimCluster, key: &ObjectKey, job: &Value) {
 }
 
 fn finish(cluster: &mut SimCluster, key: &ObjectKey, kind: &str, (reason, message): (&str, &str)) {
-    let conditions =
-        json!([{ "type": kind, "status": "True", "reason": reason, "message": message }]);
-    cluster.set_status(key, &["conditions"], conditions);
+    let mut condition =
+        json!({ "type": kind, "status": "True", "reason": reason, "message": message });
+    if cluster.get(key).is_some_and(workers::is_worker) {
+        condition["lastTransitionTime"] = json!(cluster.timestamp());
+    }
+    cluster.set_status(key, &["conditions"], json!([condition]));
 }
 
 fn create_pod(cluster: &mut SimCluster, key: &ObjectKey, job: &Value, number: usize) {

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::sandbox::api_server::errors::SimApiError;
 use crate::sandbox::api_server::requests::check_uid;
+use crate::sandbox::backups::workers;
 use crate::sandbox::cluster::{PodLifecycle, PodStage, SimCluster, is_terminating, uid};
 use crate::sandbox::controllers::jobs;
 use crate::sandbox::values::{at, items_mut, list, put, remove_field, text};
@@ -206,10 +207,16 @@ fn advance(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
         }
         PodStage::Initializing => {
             enter_stage(cluster, key, PodStage::Starting);
+            if workers::is_worker(pod) {
+                return workers::start(cluster, key, pod);
+            }
             directories::mark_written(cluster, key, pod);
             databases::notify_started(cluster, key, pod);
         }
-        PodStage::Starting if jobs::is_job_pod(pod) => finish_helper_pod(cluster, key, pod),
+        PodStage::Starting if jobs::is_job_pod(pod) && !workers::is_worker(pod) => {
+            let error = directories::run_helper_task(cluster, pod).err();
+            exit_containers(cluster, key, (i64::from(error.is_some()), error));
+        }
         PodStage::Starting if databases::is_responding(cluster, key, pod) => {
             enter_stage(cluster, key, PodStage::Ready)
         }
@@ -223,6 +230,10 @@ pub(crate) fn crash_containers(cluster: &mut SimCluster, key: &ObjectKey) -> boo
     let running = cluster.pods.get(key).map(|lifecycle| lifecycle.stage);
     if !matches!(running, Some(PodStage::Starting | PodStage::Ready)) {
         return false;
+    }
+    if cluster.get(key).is_some_and(workers::is_worker) {
+        workers::kill(cluster, key);
+        return true;
     }
     set_stage(cluster, key, PodStage::Initializing);
     let message = ("CrashLoopBackOff", "back-off restarting failed container");
@@ -327,17 +338,17 @@ fn force_remove_pod(cluster: &mut SimCluster, key: &ObjectKey) {
     cluster.remove(key);
 }
 
-/// Runs the task of a directory helper Job's pod and ends the pod. A failed task sets a termination message.
-fn finish_helper_pod(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
-    let outcome = directories::run_helper_task(cluster, pod);
+/// Ends a Job's pod with an exit code and an optional termination message.
+pub(crate) fn exit_containers(
+    cluster: &mut SimCluster,
+    key: &ObjectKey,
+    (code, message): (i64, Option<String>),
+) {
     set_stage(cluster, key, PodStage::Exited);
-    let (phase, code, reason) = match outcome {
-        Ok(()) => ("Succeeded", 0, "Completed"),
-        Err(_) => ("Failed", 1, "Error"),
-    };
+    let (phase, reason) = if code == 0 { ("Succeeded", "Completed") } else { ("Failed", "Error") };
     let mut terminated = json!({ "exitCode": code, "reason": reason });
-    if let Err(error) = outcome {
-        put(&mut terminated, &["message"], json!(error));
+    if let Some(message) = message {
+        put(&mut terminated, &["message"], json!(message));
     }
     cluster.modify("kubelet", key, |pod| {
         put(pod, &["status", "phase"], json!(phase));

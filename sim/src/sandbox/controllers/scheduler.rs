@@ -24,6 +24,8 @@ const SPREAD_MISMATCH: &str = "node(s) didn't match pod topology spread constrai
 const PREFERRED_ANTI_AFFINITY: &str =
     "/spec/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution";
 
+const COMPANION_LABELS: &str = "/spec/affinity/podAffinity/requiredDuringSchedulingIgnoredDuringExecution/0/labelSelector/matchLabels";
+
 /// If a pod can run on at most this many hosts, the scheduler ranks only those hosts instead of scanning all nodes.
 const FEW_HOSTS_MAX: usize = 64;
 
@@ -203,9 +205,18 @@ impl<'a> SchedulingContext<'a> {
     /// Returns the hosts that a pod's node selector or volumes restrict it to, if they are few. Avoids a slow scan of all nodes.
     fn candidate_hosts(&self, static_claim: Option<&Value>) -> Option<Vec<&str>> {
         let named = at(self.pod, "/spec/nodeSelector")[LABEL_HOSTNAME].as_str();
-        let one = named.or_else(|| volumes::bound_host(self.cluster, self.key, self.pod));
+        let one = named.or_else(|| self.companion_host());
+        let one = one.or_else(|| volumes::bound_host(self.cluster, self.key, self.pod));
         one.map(|host| vec![host])
             .or_else(|| self.free.candidate_hosts(static_claim?, FEW_HOSTS_MAX))
+    }
+
+    /// Returns the node of the StatefulSet pod that a required pod affinity names.
+    fn companion_host(&self) -> Option<&'a str> {
+        let name = at(self.pod, COMPANION_LABELS)["statefulset.kubernetes.io/pod-name"].as_str()?;
+        let companion =
+            self.cluster.get(&ObjectKey { name: name.to_owned(), ..self.key.clone() })?;
+        Some(text(companion, "/spec/nodeName"))
     }
 
     /// Checks a node with kube-scheduler's filters, in the real order. The first failing filter gives the rejection reasons.

@@ -3,6 +3,7 @@
 use db_engine::simulated::Simulated;
 
 use crate::sandbox::api_server::{requests, services};
+use crate::sandbox::backups::workers;
 use crate::sandbox::cluster::{PodLifecycle, PodStage, SimCluster, is_terminating};
 use crate::sandbox::controllers::idle::CONTROLLER_COUNT;
 use crate::sandbox::controllers::{budgets, jobs, nodes, scheduler, stateful_sets, volumes};
@@ -48,7 +49,9 @@ pub(crate) fn is_quiescent(cluster: &SimCluster) -> bool {
         |lifecycle: &PodLifecycle| matches!(lifecycle.stage, PodStage::Ready | PodStage::Exited);
     cluster.faults.has_expired(cluster.clock_ms)
         && !cluster.databases.values().any(Simulated::has_pending_work)
-        && !cluster.of_kind(Kind::Job).any(|(_, job)| jobs::is_active(job))
+        && !cluster
+            .of_kind(Kind::Job)
+            .any(|(_, job)| jobs::is_active(job) || workers::is_worker(job))
         && (cluster.idle_tracker.is_quiet(cluster.clock_ms)
             || cluster.idle_tracker.are_pods_stable()
             || cluster.pods.values().all(is_stable)
