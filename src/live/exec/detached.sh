@@ -36,7 +36,7 @@ start | wait)
         tail -c 4000 "$task/errors" >&2
         # Most outputs are short, and need no further request.
         [ "$size" -gt 4194304 ] || { cat "$task/output" && rm -rf "$task"; }
-    elif [ -e "$task/alive" ] && [ -z "$(find "$task/alive" -mmin +0)" ]; then
+    elif [ -e "$task/alive" ] && [ -z "$(find "$task/alive" -mmin +1)" ]; then
         echo running
     else
         echo "the command was killed, or its disk is full" >&2

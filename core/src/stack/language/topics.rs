@@ -178,9 +178,10 @@ pub static TOPICS: [Topic; 24] = [
         page: "stack.md",
     },
     Topic {
-        title: "backup",
-        terms: &["backups", "restore", "snapshot"],
-        description: "tsinfra does not take backups. Use the database's own tools, and test that you can restore.",
+        title: "taking backups",
+        terms: &["backups", "snapshot", "restic"],
+        description: "Declare a `[backup.NAME]` table and run `tsinfra backup`. `tsinfra drill` verifies that a backup restores. \
+                The `restore` key of a cluster fills a new cluster from a backup.",
         page: "backup.md",
     },
     Topic {

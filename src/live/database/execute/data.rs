@@ -35,6 +35,9 @@ const BUSY_PAUSE: Duration = Duration::from_secs(3);
 /// Shorter than a third of the lock's duration, because the lock is renewed between heartbeats.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Reads a script and its arguments from the input, because an exec request carries its arguments in a URL of limited length.
+const LAUNCHER: &str = r#"mapfile -t -d '' words; set -- "${words[@]:1}"; eval "${words[0]}""#;
+
 pub(crate) async fn access(
     api: &ApiClient,
     request: &DataRequest<'_>,
@@ -168,11 +171,9 @@ async fn operate(
                 // The database may close a connection that is idle during the script.
                 session = None;
                 let (_, login) = logins.in_order().first().copied().ok_or("no login")?;
-                let argv = ["bash", "-c", text, "tsinfra"]
-                    .map(str::to_owned)
-                    .into_iter()
-                    .chain(arguments)
-                    .collect();
+                let argv = ["bash", "-c", LAUNCHER, "tsinfra"].map(str::to_owned).into();
+                let words = [text].into_iter().chain(arguments.iter().map(String::as_str));
+                let input: String = words.flat_map(|word| [word, "\0"]).collect();
                 let (pod, container, directory) =
                     (&member.pod, member.container.as_str(), engine.staging_directory());
                 let script = DetachedCommand {
@@ -181,7 +182,7 @@ async fn operate(
                     directory,
                     argv,
                     login: (&login.user, &login.password),
-                    input: "",
+                    input: &input,
                 };
                 let output = script.run(api).await?;
                 if output.exit_code != 0 {
