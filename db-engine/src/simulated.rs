@@ -176,6 +176,14 @@ impl Simulated {
         }
     }
 
+    /// The number and the size of the loaded groups, if they belong to no database (KaiwuDB).
+    pub fn loaded_ranges(&self) -> Option<(u64, u64)> {
+        match self {
+            Self::Kaiwudb(sim) => Some(sim.loaded_ranges()),
+            Self::Iotdb(_) | Self::Tdengine(_) => None,
+        }
+    }
+
     /// Writes data until the cluster has the requested regions.
     pub fn load(&mut self, load: Load) -> Result<(), LoadError> {
         self.inner_mut().load(load)

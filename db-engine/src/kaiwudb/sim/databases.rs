@@ -52,6 +52,10 @@ impl KaiwudbSim {
         Answer::Accepted
     }
 
+    pub(crate) fn loaded_ranges(&self) -> (u64, u64) {
+        (self.data_ranges, self.bytes_each)
+    }
+
     pub(crate) fn restore_database(&mut self, name: &str) {
         if !BUILT_IN.contains(&name) {
             let database = KaiwudbDatabase { is_relational: false, keep_days: 0, replicas: None };
