@@ -1,5 +1,6 @@
 //! Tests of the binary as a subprocess: exit codes, output streams, help, JSON and stored files.
 
+mod backups;
 mod confirmation;
 mod directories;
 mod documented;

@@ -5,6 +5,7 @@ mod admission;
 mod isolated;
 mod any_order;
 mod wal_volumes;
+mod backups;
 mod budgets;
 mod capacity;
 mod cases;

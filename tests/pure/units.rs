@@ -5,6 +5,7 @@ mod k8s;
 mod leaders;
 mod observed;
 mod render;
+mod retention;
 mod sample;
 mod spread;
 mod stack;

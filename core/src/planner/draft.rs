@@ -75,7 +75,7 @@ impl PlanDraft {
             drift: self.findings.drift,
             state_updates: Vec::new(),
             replaces: self.replaces,
-            requested_by: input.stack.requested.command().map(str::to_owned),
+            requested_by: input.stack.requested.rerun_command().map(str::to_owned),
             selection: None,
             moved: match input.purpose {
                 PlanPurpose::Apply => input.naming.moves(),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::backup::task::{BackupTask, RestoreTarget};
 use crate::inventory::{Inventory, InventoryItem};
 use crate::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, ObjectKey};
 use crate::names;
@@ -103,13 +104,14 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
 
 /// Records the databases that the plan starts to restore, so that a later plan can continue them.
 pub fn with_restores(plan: &Plan, mut inventory: Inventory) -> Inventory {
+    let overwrites = plan.backup_actions().any(|(_, it)| matches!(it.task, BackupTask::Select { target: RestoreTarget::Existing, .. }));
     for (cluster, database, _) in plan.restores() {
-        inventory
-            .clusters
-            .entry(cluster.to_owned())
-            .or_default()
-            .restoring
-            .insert(database.to_owned());
+        let restoring = &mut inventory.clusters.entry(cluster.to_owned()).or_default().restoring;
+        // A recorded restore continues without consent, and drops the tables that its backup lacks.
+        match overwrites {
+            true => restoring.remove(database),
+            false => restoring.insert(database.to_owned()),
+        };
     }
     inventory
 }

@@ -147,6 +147,7 @@ pub fn halted(plan: &Plan, outcome: &ApplyOutcome, paint: Paint) -> String {
              lost its data and bootstrapped a new cluster."
                 .to_owned()
         }
+        _ if plan.is_backup_command() => format!("Resolve the cause, and then run `{command}` again."),
         (false, true) => "Create a new plan and apply it.".to_owned(),
         (false, false) => format!("Run `{command}` again to create a new plan."),
         (true, _) => format!(

@@ -129,14 +129,14 @@ pub fn not_running_note(missing: &[String]) -> String {
 
 /// Returns the plan's heading, without the final colon.
 pub(super) fn heading(plan: &Plan) -> String {
+    // A refused command has no steps.
+    let command = plan.requested_by.as_deref().and_then(|it| it.split(' ').next());
     let what = match plan.purpose {
-        _ if plan.restores().next().is_some() && plan.is_backup_command() => {
-            "restore a database of stack".to_owned()
-        }
+        _ if command == Some("restore") => "restore a database of stack".to_owned(),
         _ if plan.backup_actions().any(|(_, it)| it.task == BackupTask::Check) => {
             "verify a backup of stack".to_owned()
         }
-        _ if plan.is_backup_command() => "back up stack".to_owned(),
+        _ if plan.is_backup_command() || command == Some("backup") => "back up stack".to_owned(),
         PlanPurpose::Apply | PlanPurpose::Destroy | PlanPurpose::Refresh => {
             format!("{} stack", plan.purpose.command())
         }

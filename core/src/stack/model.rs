@@ -119,11 +119,15 @@ impl RequestedOperation {
     pub fn command(&self) -> Option<&str> {
         match self {
             Self::Restart { command, .. } | Self::Repair { command, .. } => Some(command),
-            Self::Maintenance { command, .. }
-            | Self::Backup { command, .. }
-            | Self::Drill(command) => Some(command),
-            Self::Nothing | Self::Replace(_) | Self::FinishReplacement => None,
+            Self::Maintenance { command, .. } | Self::Backup { command, .. } => Some(command),
+            Self::Nothing | Self::Replace(_) | Self::FinishReplacement | Self::Drill(_) => None,
         }
+    }
+
+    /// Returns the command line that plans the operation again. Unlike [`Self::command`], it includes a drill, whose plans are
+    /// ordinary applies.
+    pub fn rerun_command(&self) -> Option<&str> {
+        if let Self::Drill(command) = self { Some(command) } else { self.command() }
     }
 
     pub fn vacated_node(&self) -> Option<&str> {

@@ -85,7 +85,7 @@ impl Fix {
                     claim,
                 )))
             }
-            Rule::Placement | Rule::Stopped => {
+            Rule::Placement | Rule::Stopped | Rule::Backup => {
                 Some(refusal.consents.clone()).filter(|it| !it.is_empty()).map(Self::Consent)
             }
             _ => None,

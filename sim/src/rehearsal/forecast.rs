@@ -14,7 +14,7 @@ use super::object_changes::ObjectChanges;
 use super::sample::{self, TrialCoverage};
 use super::soak::{self, SoakSummary, TrialCase, TrialFailure};
 use super::stopped;
-use crate::sandbox::SimCluster;
+use crate::sandbox::{Prerequisites, Sandbox, SimCluster};
 use tsinfra_core::k8s::object::{Kind, Labels};
 use tsinfra_core::observed::{ListRequest, Observed, ReadScope};
 use tsinfra_core::plan::effect::StepEffect;
@@ -155,12 +155,21 @@ pub async fn rehearse_with_progress(
     request: &RehearsalRequest<'_>,
     on_progress: ProgressCallback<'_>,
 ) -> Result<RehearsalResult, SimulationMismatch> {
+    if request.plan.restores().next().is_some() {
+        return Err(SimulationMismatch("the copy has no backup to restore".to_owned()));
+    }
     let made = request.stack.with_original_names(&request.plan.names);
-    let base = SimCluster::from_observed_with(
+    let copy = Sandbox::from_snapshot(SimCluster::from_observed_with(
         observed,
         &request.plan.databases,
         stopped::rebuild_databases(observed, &made).await,
-    );
+    ));
+    // An observation does not include the PVC of a repository.
+    if request.plan.backup_actions().next().is_some() {
+        let repository_claims = Prerequisites::for_stack(request.stack).repository_claims;
+        copy.add_prerequisites(&Prerequisites { repository_claims, ..Prerequisites::default() });
+    }
+    let base = copy.snapshot();
     let name = "rehearsal".to_owned();
     let (stack, consents) = (request.stack.clone(), request.consents.to_vec());
     let extent = if request.is_exhaustive {

@@ -8,7 +8,7 @@ use super::api_server::requests;
 use super::api_server::selectors::has_labels;
 use super::cluster::SimCluster;
 use super::controllers::nodes::{NODE_CPUS, NODE_MAX_PODS, NODE_MEMORY_GIB, add_node};
-use super::controllers::zones;
+use super::controllers::{volumes, zones};
 use super::values::at;
 use tsinfra_core::desired::storage::policy;
 use tsinfra_core::k8s::object::{Kind, Labels, ObjectKey};
@@ -251,4 +251,6 @@ fn add_shared_claim(cluster: &mut SimCluster, claim: &ObjectKey) {
             return;
         }
     }
+    volumes::reconcile_volumes(cluster);
+    volumes::reconcile_claims(cluster);
 }

@@ -57,7 +57,7 @@ fn assert_needed(plan: &Plan, world: &MonitoredWorld) {
             Action::ForceDeletePod { pod, .. } => panic!("{pod} is force-removed"),
             Action::Restart { pod, .. } => panic!("{pod} restarts"),
             Action::Scale { object, .. } => panic!("{object} shrinks"),
-            Action::Identify { .. } | Action::Await => {}
+            Action::Identify { .. } | Action::Backup(_) | Action::Await => {}
         }
     }
 }

@@ -432,6 +432,7 @@ fn every_action_has_its_preconditions() {
             | Action::DeleteCompletedJob { .. }
             | Action::Identify { .. }
             | Action::Restart { .. }
+            | Action::Backup(_)
             | Action::Await => continue,
         };
         assert!(holds, "{step:#?}");

@@ -137,7 +137,7 @@ impl MonitoredWorld {
 #[async_trait::async_trait(?Send)]
 impl World for MonitoredWorld {
     tsinfra::delegate_world!(me => me.sandbox;
-        target, preview, save_inventory, delete_inventory, compare_and_swap, timestamp, elapsed);
+        target, preview, access_data, save_inventory, delete_inventory, compare_and_swap, timestamp, elapsed);
 
     async fn observe(&self, scope: &ReadScope) -> Result<Observed, ReadError> {
         assert_allowed("a look", &for_scope(scope), &self.granted.borrow());

@@ -132,7 +132,7 @@ fn prerequisites_are_created_once() {
         nodes: [("rack-7".to_owned(), hdd.clone())].into(),
         node_groups: vec![(ssd, 3), (hdd, 3), (Labels::new(), 3)],
         classes: [("fast".to_owned(), "Retain".to_owned())].into(),
-        has_zones: false,
+        ..Prerequisites::default()
     };
     sandbox.add_prerequisites(&prerequisites);
     let nodes = list_objects(&sandbox, Kind::Node);

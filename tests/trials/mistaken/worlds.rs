@@ -366,7 +366,7 @@ impl<'a> BuggyWorld<'a> {
 
 #[async_trait::async_trait(?Send)]
 impl World for BuggyWorld<'_> {
-    tsinfra::delegate_world!(me => me.world; target, preview, delete_inventory, timestamp, wait_for_change, elapsed);
+    tsinfra::delegate_world!(me => me.world; target, preview, access_data, delete_inventory, timestamp, wait_for_change, elapsed);
 
     async fn observe(&self, scope: &ReadScope) -> Result<Observed, ReadError> {
         let seen = self.world.observe(scope).await;

@@ -53,6 +53,11 @@ fn read_retention(value: &Value<'_>, findings: &mut ErrorLog) -> Retention {
 fn read_repository(table: &TomlTable<'_>, findings: &mut ErrorLog) -> Repository {
     let mut repository = Repository { image: RESTIC_IMAGE.to_owned(), ..Repository::default() };
     match table.require("repository", "`repository = \"s3:https://HOST/BUCKET\"`", findings) {
+        // The other errors quote the value.
+        Some(value) if value.is_text() && value.text(findings).is_some_and(|it| has_login(&it)) => {
+            let help = "remove the user and the password from the URL, and add them to the Secret";
+            value.report_invalid("the repository's URL contains credentials", "invalid value", help, findings);
+        }
         Some(value) if value.is_text() => {
             let text = value.validated_text("repository", location, LOCATION_HELP, findings);
             repository.location = text.unwrap_or_default();
@@ -81,16 +86,18 @@ fn read_repository(table: &TomlTable<'_>, findings: &mut ErrorLog) -> Repository
     Repository { image: custom.unwrap_or(repository.image), ..repository }
 }
 
+fn has_login(location: &str) -> bool {
+    let host = location.split_once("://").and_then(|(_, rest)| rest.split('/').next());
+    host.is_some_and(|it| it.contains('@'))
+}
+
 fn location(text: &str) -> Result<(), String> {
     names::printable(text)?;
-    let host =
-        text.split_once("://").map_or("", |(_, rest)| rest.split('/').next().unwrap_or(rest));
     match SCHEMES.iter().find_map(|scheme| text.strip_prefix(scheme)) {
         None | Some("") => Err("it names no supported store".to_owned()),
         Some(rest) if rest.starts_with("//") => {
             Err("the store's host must follow `s3:`, as in `s3:s3.amazonaws.com/BUCKET`".to_owned())
         }
-        Some(_) if host.contains('@') => Err("credentials belong in the Secret".to_owned()),
         Some(_) => Ok(()),
     }
 }

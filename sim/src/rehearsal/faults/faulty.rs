@@ -1,6 +1,8 @@
 //! A `World` that injects faults for one actor (a simulated tsinfra process) of a trial. The actor's write requests, called
 //! effects, are numbered, and faults occur at chosen numbers.
 
+mod data;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::{Future, pending, poll_fn};
@@ -19,6 +21,7 @@ use crate::rehearsal::monitors::rules::Actor;
 use crate::rehearsal::recording::{EffectCheckpoint, Recording};
 use crate::rehearsal::trial_context::{DelayedWrite, TrialContext};
 use crate::sandbox::{Sandbox, SimCluster, now, yield_now};
+use tsinfra_core::backup::request::{DataRequest, DataResponse};
 use tsinfra_core::inventory::Inventory;
 use tsinfra_core::k8s::object::ObjectKey;
 use tsinfra_core::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
@@ -158,6 +161,12 @@ impl<'a> FaultyWorld<'a> {
         self.effects.get()
     }
 
+    /// Prepares the monitor for one of several independent plans of a command, such as a drill.
+    pub fn start_part(&self, plan: &Plan) {
+        self.monitor.take();
+        self.start_plan(&Arc::new(plan.clone()));
+    }
+
     pub(crate) fn start_plan(&self, plan: &Arc<Plan>) {
         self.monitor.borrow_mut().start_plan(plan);
         self.max_turns.set(MAX_TURNS.max(TURNS_PER_STEP * plan.steps.len()));
@@ -208,7 +217,7 @@ impl<'a> FaultyWorld<'a> {
         self.check_request(&request);
         let with = fault.map_or(String::new(), |fault| format!("  <- {fault}"));
         self.scene.log(&format!("{} {number}: {request}{with}", self.holder));
-        if self.is_watched && matches!(request, WriteRequest::Perform(_)) {
+        if self.is_watched && request.is_step_action() {
             self.scene.actions.borrow_mut().push((number, request.to_string()));
         }
         match fault {
@@ -400,6 +409,10 @@ impl World for FaultyWorld<'_> {
             return Ok(None);
         }
         self.effect(WriteRequest::Perform(action.clone())).await.map(|(_, output)| output)
+    }
+
+    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
+        self.data_effect(request).await
     }
 
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), WriteError> {

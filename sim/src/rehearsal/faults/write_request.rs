@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use tsinfra_core::inventory::Inventory;
-use tsinfra_core::k8s::object::ObjectKey;
+use tsinfra_core::k8s::object::{Kind, ObjectKey};
 use tsinfra_core::observed::ObjectVersion;
 use tsinfra_core::plan::step::Action;
 use tsinfra_core::world::{StepOutput, WriteError};
@@ -14,6 +14,14 @@ pub(crate) enum WriteRequest {
     SaveInventory(Box<Inventory>),
     DeleteInventory,
     CompareAndSwap(ObjectKey, Value, Option<ObjectVersion>),
+}
+
+impl WriteRequest {
+    /// True for an action, unless a backup step performs it on one of its Jobs. No plan lists those actions.
+    pub(crate) fn is_step_action(&self) -> bool {
+        let is_worker = |it: &ObjectKey| it.kind == Kind::Job && it.name.starts_with("restic-");
+        matches!(self, Self::Perform(action) if !action.object().is_some_and(is_worker))
+    }
 }
 
 /// The response to a write: the version after a compare-and-swap, or the output of an action.
@@ -50,6 +58,7 @@ impl std::fmt::Display for WriteRequest {
             Self::Perform(action) => f.write_str(&describe_action(action)),
             Self::SaveInventory(_) => f.write_str("save the state"),
             Self::DeleteInventory => f.write_str("delete the state"),
+            Self::CompareAndSwap(key, ..) if key.kind != Kind::Lease => write!(f, "write {key}"),
             Self::CompareAndSwap(_, manifest, _) => {
                 let step = manifest.pointer("/metadata/annotations");
                 write!(f, "write the lock {}", step.cloned().unwrap_or_default())

@@ -1,6 +1,7 @@
 //! Monitors for the safety rules in docs/safety.md. They run on every write and after every simulated event, and report each
 //! violation once.
 
+mod backups;
 mod directories;
 mod quorum;
 mod rows;
@@ -97,7 +98,10 @@ impl SafetyMonitor {
         is_selected: impl Fn(&ObjectKey) -> bool,
     ) {
         let foreign = cluster.objects.iter().filter(|(key, object)| {
-            is_selected(key) && key.kind != Kind::Namespace && !self.is_ours(&object.value)
+            is_selected(key)
+                && key.kind != Kind::Namespace
+                && !self.is_ours(&object.value)
+                && !backups::is_catalog_copy(key, &object.value)
         });
         let foreign: Vec<(ObjectKey, Arc<Value>)> =
             foreign.map(|(key, object)| (key.clone(), object.value.clone())).collect();
@@ -108,6 +112,9 @@ impl SafetyMonitor {
     pub fn check_action(&mut self, cluster: &SimCluster, actor: &Actor<'_>, action: &Action) {
         let Some(object) = action.object() else { return };
         let live = cluster.get(object);
+        if self.is_own_backup_job(live, action) {
+            return;
+        }
         let foreign = live
             .is_some_and(|live| !self.is_ours(live) && !self.is_bound_to_own_claim(cluster, live));
         let creates_or_relabels = matches!(action, Action::Create { .. } | Action::Relabel { .. });

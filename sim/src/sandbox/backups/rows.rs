@@ -11,7 +11,6 @@ use db_engine::backup::{
 use db_engine::drivers::driver;
 use db_engine::engine::Topology;
 use db_engine::placement::layout::RegionKind;
-use db_engine::replica_map::ReplicaMap;
 
 use super::state::{SimRows, SimSeries};
 use crate::sandbox::api_server::requests::pod_claims;
@@ -27,6 +26,9 @@ const TICKS_PER_SECOND: i64 = 1000;
 
 /// Loaded series cover this time before the start of the simulation: 52 weeks.
 const HISTORY_SECONDS: i64 = 52 * 7 * 86_400;
+
+/// The size of a TDengine vgroup without rows.
+const EMPTY_VGROUP_BYTES: u64 = 7 * 1024;
 
 /// The database of the loaded rows, if the cluster has no other (KaiwuDB).
 const DEFAULT_DATABASE: &str = "defaultdb";
@@ -48,7 +50,7 @@ pub(super) fn serve(
     };
     let key = format!("{}/{}/{}", scope.namespace, scope.cluster, topology.cluster_id);
     if !cluster.backups.rows.contains_key(&key) {
-        let loaded = derive(&databases::query_replica_map(cluster, scope, topology)?, topology);
+        let loaded = derive(cluster, scope, topology)?;
         if !loaded.is_empty() {
             cluster.backups.rows.insert(key.clone(), loaded);
         }
@@ -82,26 +84,37 @@ fn listed(topology: &Topology) -> BTreeSet<&String> {
     topology.databases.keys().chain(topology.database_options.keys()).collect()
 }
 
-/// Returns a series for each data region. A region without a database (KaiwuDB) is assigned to the databases in turn.
-fn derive(map: &ReplicaMap, topology: &Topology) -> BTreeMap<String, SimRows> {
-    let (layout, names, mut all) = (&map.layout, listed(topology), BTreeMap::new());
-    let mut in_turn = names.iter().cycle();
-    for (index, id) in layout.groups().zip(&map.groups) {
-        let group = layout.group(index);
-        let bytes = layout.replicas(index).map(|it| layout.all_bytes()[it]).max().unwrap_or(0);
-        // IoTDB has no empty data regions, but its older releases report no sizes.
-        let is_filled = if map.has_sizes { bytes > 0 } else { topology.databases.is_empty() };
-        if group.kind != RegionKind::Data || !is_filled {
-            continue;
-        }
-        let database =
-            names.get(&map.databases[group.database as usize]).or_else(|| in_turn.next());
-        let rows: &mut SimRows =
-            all.entry(database.map_or(DEFAULT_DATABASE, |it| it).to_owned()).or_default();
+/// Returns a series for each data region. KaiwuDB's ranges belong to no database, and are assigned to the databases in turn.
+fn derive(
+    cluster: &SimCluster,
+    scope: &DatabaseScope,
+    topology: &Topology,
+) -> Result<BTreeMap<String, SimRows>, String> {
+    let mut all: BTreeMap<String, SimRows> = BTreeMap::new();
+    let mut add = |database: &str, id: i64, bytes: u64| {
         let (start, end) = (EPOCH_SECONDS - HISTORY_SECONDS, EPOCH_SECONDS);
-        rows.insert(format!("sensor{id}"), SimSeries { start, end, value: *id, bytes });
+        let series = SimSeries { start, end, value: id, bytes };
+        all.entry(database.to_owned()).or_default().insert(format!("sensor{id}"), series);
+    };
+    let sim = cluster.databases.get(&format!("{}/{}", scope.namespace, scope.cluster));
+    if let Some((count, bytes)) = sim.and_then(|it| it.loaded_ranges()) {
+        let mut in_turn = topology.databases.keys().cycle();
+        for id in 0..count.cast_signed() {
+            add(in_turn.next().map_or(DEFAULT_DATABASE, |it| it), id, bytes);
+        }
+        return Ok(all);
     }
-    all
+    let map = databases::query_replica_map(cluster, scope, topology)?;
+    for (index, id) in map.layout.groups().zip(&map.groups) {
+        let (group, sizes) = (map.layout.group(index), map.layout.all_bytes());
+        let bytes = map.layout.replicas(index).map(|it| sizes[it]).max().unwrap_or(0);
+        // IoTDB has no empty data regions, but its older releases report no sizes.
+        let is_filled = topology.databases.is_empty() || bytes > EMPTY_VGROUP_BYTES;
+        if group.kind == RegionKind::Data && is_filled {
+            add(&map.databases[group.database as usize], *id, bytes);
+        }
+    }
+    Ok(all)
 }
 
 fn definition(name: &str) -> DatabaseDefinition {
@@ -169,6 +182,10 @@ fn operate(
         }
         DataOperation::Define { database, .. } if !database.is_empty() => {
             sim.restore_database(database)?;
+            // The simulator never lists a built-in database.
+            if database == DEFAULT_DATABASE {
+                backups.rows.entry(key.to_owned()).or_default().entry(database.to_owned()).or_default();
+            }
             cluster.revision += 1;
         }
         DataOperation::Import(unit, target) => {

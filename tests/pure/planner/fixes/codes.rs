@@ -55,6 +55,14 @@ fn lose_data_node(user: &mut User) -> &mut User {
 /// Provokes the refusal code under test, then follows its fix.
 pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
     match user.rule {
+        Rule::Backup => {
+            let backup = "[backup.nightly]\ncluster = \"history\"\nrepository = \"s3:https://s3.example/b\"\n\
+                          secret = \"login\"\nbefore_risky_steps = true\n";
+            user.write_stack(&format!("{CSI}{backup}")).apply();
+            user.inject(|world, _| crash(world, "history-data-0", 3600)).wait();
+            user.set_command(PlanPurpose::Destroy, &[]).expect_fix("confirm with --consent").consents();
+            user.apply().inject(heal).set_command(PlanPurpose::Apply, &[])
+        }
         Rule::Class => user
             .edit_stack("provisioner = \"sandbox.tsinfra.dev\"", "class = \"fast\"")
             .expect_fix("create the StorageClass")

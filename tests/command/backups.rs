@@ -1,0 +1,163 @@
+//! `backup`, `backups`, `restore` and `drill` in the sandbox, as a user runs them.
+
+use std::fs;
+use std::time::Duration;
+
+use serde_json::Value;
+use tsinfra::render::text::unwrap_lines;
+use tsinfra::sandbox::Sandbox;
+
+use super::golden::check;
+use super::{err, folder, out, run, stack};
+
+/// A directory with a running, loaded cluster that has `[backup.nightly]`.
+struct Site(tempfile::TempDir);
+
+impl Site {
+    fn new(shipped: &str, cluster: &str, keys: &str) -> Self {
+        let (site, text) = (Self(folder()), fs::read_to_string(stack(shipped)).expect("the stack"));
+        let backup = format!("[backup.nightly]\ncluster = \"{cluster}\"\nsecret = \"backup-login\"\n{keys}\n");
+        fs::write(site.0.path().join("stack.toml"), format!("{text}\n{backup}")).expect("written");
+        site.run("apply --auto-approve", 0);
+        site.run("load --databases 2 --groups 4 --size 1Gi", 0);
+        site
+    }
+
+    /// Runs a command on `stack.toml`, checks its exit code, and returns both output streams.
+    #[track_caller]
+    fn run(&self, line: &str, code: i32) -> String {
+        let mut words: Vec<&str> = line.split(' ').collect();
+        if words[0] != "sandbox" {
+            words.splice(1..1, ["stack.toml", "--sandbox"]);
+        }
+        let output = run(self.0.path(), &words);
+        let text = out(&output) + &err(&output);
+        assert_eq!(output.status.code(), Some(code), "{line}: {text}");
+        text
+    }
+
+    #[track_caller]
+    fn expect(&self, line: &str, code: i32, words: &str) {
+        let text = unwrap_lines(&self.run(line, code)).replace('\n', " ");
+        assert!(text.contains(words), "{line}: {text}");
+    }
+
+    fn edit(&self, from: &str, to: &str) {
+        let path = self.0.path().join("stack.toml");
+        let text = fs::read_to_string(&path).expect("the stack");
+        assert!(text.contains(from), "{from}");
+        fs::write(path, text.replacen(from, to, 1)).expect("written");
+    }
+
+    fn backups(&self) -> Vec<Value> {
+        let list: Value = serde_json::from_str(&self.run("backups --json", 0)).expect("JSON");
+        list["backups"]["nightly"].as_array().expect("a list").clone()
+    }
+}
+
+const S3: &str = "repository = \"s3:https://s3.plant.example/backups\"";
+
+/// Backs up, drills, restores one database, and restores the whole cluster in a new sandbox that has only the repository.
+fn lifecycle(site: &Site, cluster: &str, database: &str) {
+    site.expect("backup --auto-approve", 0, "in 4 GiB of files, and added 4 GiB");
+    site.expect("drill --auto-approve", 0, "Drill complete!");
+    let first = site.backups().remove(0);
+    assert!(first["verified"].is_object(), "{first}");
+    let copy = format!("restore {cluster} --database {database} --as copy --auto-approve");
+    site.expect(&format!("{copy} --from 2025-03-01 --to 2025-03-02"), 0, "Restore complete!");
+    site.expect(&copy, 4, "database `copy` exists");
+    site.expect("plan", 0, "No changes.");
+    site.run("backup --auto-approve", 0);
+    let added = |it: &Value| it["values"].as_u64().zip(first["values"].as_u64()).map(|(new, old)| new - old);
+    assert!(matches!(added(&site.backups()[1]), Some(172_800 | 345_600)), "{:?}", site.backups());
+    let values = site.backups().remove(1)["values"].take();
+    site.edit("\nengine ", "\nrestore = { from = \"backup.nightly\" }\nengine ");
+    site.expect("plan", 0, "No changes.");
+    let (path, repositories) = (site.0.path().join(".tsinfra"), |it: &Sandbox| it.snapshot().backups.repositories.clone());
+    let kept = repositories(&Sandbox::open(&path).expect("the sandbox"));
+    fs::remove_dir_all(&path).expect("removed");
+    Sandbox::open(&path).expect("a sandbox").modify_cluster(|it| (it.seed, it.backups.repositories) = (2, kept));
+    site.expect("apply --auto-approve", 0, &format!("The fingerprints of {values} values match."));
+    site.expect("plan", 0, "No changes.");
+}
+
+#[test]
+fn iotdb_lifecycle() {
+    lifecycle(&Site::new("quickstart", "demo", S3), "demo", "load1");
+}
+
+#[test]
+fn kaiwudb_lifecycle() {
+    let keys = format!("{S3}\ndrill_path = \"/data/kaiwudb/drill\"");
+    lifecycle(&Site::new("kaiwudb", "power", &keys), "power", "defaultdb");
+}
+
+#[test]
+fn tdengine_lifecycle() {
+    let keys = format!("{S3}\ndrill_path = \"/data/tdengine/drill\"");
+    lifecycle(&Site::new("tdengine", "power", &keys), "power", "load1");
+}
+
+#[test]
+fn output_matches_golden_files() {
+    let site = Site::new("quickstart", "demo", &format!("{S3}\nkeep = {{ last = 1 }}"));
+    check("backups-no-repository", &site.run("backups", 1));
+    site.run("backup --auto-approve", 0);
+    check("backup", &site.run("backup --auto-approve", 0));
+    let is_progress = |it: &&str| it.contains("/quickstart/") || it.contains("drill-") || it.starts_with(' ');
+    let drill = site.run("drill --auto-approve", 0);
+    check("drill", &drill.lines().filter(|it| !is_progress(it) && !it.is_empty()).flat_map(|it| [it, "\n"]).collect::<String>());
+    site.run("backup --auto-approve", 0);
+    check("backups", &site.run("backups", 0));
+    check("backups-json", &serde_json::to_string_pretty(&site.backups()).expect("JSON"));
+    let restore = "restore demo --database load1 --auto-approve";
+    check("restore-range", &site.run(&format!("{restore} --as march --from 2025-03-01 --to 2025-03-08"), 0));
+    check("restore-refused", &site.run(restore, 4));
+    check("restore-overwrite", &site.run(&format!("{restore} --consent cluster.demo.database.load1.overwrite"), 0));
+    site.expect(&format!("{restore} --from 2025-03-01"), 4, "a time range needs a database of its own");
+    site.expect("restore demo --database root.load0 --as copy --auto-approve", 4, "cannot rename a tree-model database");
+    site.expect("restore demo --database lod1 --auto-approve", 3, "has no database `lod1`. It has load1, root.load0");
+}
+
+#[test]
+fn repository_faults_are_reported() {
+    let site = Site::new("quickstart", "demo", "repository = { claim = \"backups\" }");
+    site.run("backup --auto-approve", 0);
+    site.run("sandbox fail repository", 0);
+    site.expect("backup --auto-approve", 3, "cannot open PVC backups");
+    site.expect("sandbox recover repository", 0, "repository has recovered");
+    site.run("sandbox fail repository-data", 0);
+    site.expect("drill --auto-approve", 3, "ciphertext verification failed");
+    assert!(site.backups()[0]["verified"].is_null());
+    site.expect("sandbox recover", 0, "All failures are cleared");
+    site.expect("drill --auto-approve", 0, "Drill complete!");
+}
+
+#[test]
+fn status_needs_attention_after_max_age() {
+    let keys = "repository = \"s3:https://s3.example/${inputs.bucket}\"\nmax_age = \"${inputs.age}\"\n\
+                [inputs.bucket]\ntype = \"string\"\ndefault = \"plant\"\n[inputs.age]\ntype = \"string\"\ndefault = \"26h\"";
+    let site = Site::new("quickstart", "demo", keys);
+    site.expect("status --detailed-exitcode", 2, "backup.nightly has no backup of cluster.demo");
+    site.expect("backup --auto-approve", 0, "open s3:https://s3.example/plant");
+    site.run("status --detailed-exitcode", 0);
+    let sandbox = Sandbox::open(&site.0.path().join(".tsinfra")).expect("the sandbox");
+    sandbox.modify_cluster(|it| it.advance(Duration::from_secs(27 * 3600)));
+    drop(sandbox);
+    site.expect("status --detailed-exitcode", 2, "and `max_age` is 26h");
+    site.run("status --detailed-exitcode --set age=28h", 0);
+    site.expect("status --detailed-exitcode --set age=28h --set bucket=other", 2, "has no backup");
+}
+
+#[test]
+fn local_tier_needs_a_drill_path() {
+    let site = Site::new("kaiwudb", "power", S3);
+    site.expect("drill --auto-approve", 1, "set `drill_path` in `[backup.nightly]`");
+}
+
+/// A crash during the destroy leaves no database to back up, so the simulated user follows the refusal's fix.
+#[test]
+fn plan_with_a_backup_can_be_rehearsed() {
+    let site = Site::new("quickstart", "demo", "repository = { claim = \"backups\" }\nbefore_risky_steps = true");
+    site.run("rehearse --destroy --quick", 0);
+}

@@ -1,0 +1,230 @@
+//! Trials of `backup`, the `restore` key and `drill`, with a fault at each of their effects.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use tsinfra::apply::event::StepEventKind;
+use tsinfra::backup::catalog::{BackupSummary, Catalog, ResticSnapshot};
+use tsinfra::backup::scratch;
+use tsinfra::k8s::object::{Kind, ObjectKey};
+use tsinfra::plan::PlanPurpose;
+use tsinfra::plan::selection::Selection;
+use tsinfra::reconcile::drill::DrillRequest;
+use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler};
+use tsinfra::rehearsal::faults::fault::Fault::{self, *};
+use tsinfra::rehearsal::faults::faulty::FaultyWorld;
+use tsinfra::rehearsal::matrix;
+use tsinfra::rehearsal::trial_context::TrialContext;
+use tsinfra::sandbox::SimCluster;
+use tsinfra::stack::{BackupRequest, Stack};
+use tsinfra::survey::PlanRequest;
+
+use crate::simulated::block_on;
+
+const STACK: &str = r#"
+stack = { name = "plant", namespace = "tsdb" }
+storage.disk = { kind = "csi", provisioner = "sandbox.tsinfra.dev", reclaim = "delete" }
+backup.nightly = { cluster = "db", repository = "s3:https://s3.example/b", secret = "login", keep = { last = 1 } }
+[cluster.db]
+engine = "iotdb"
+version = "2.0.11"
+iotdb = { schema_replication = 2, data_replication = 2 }
+pool.config = { role = "control", nodes = 1, storage = { tier = "disk", size = "5Gi" } }
+pool.data = { role = "mixed", nodes = 2, storage = { tier = "disk", size = "5Gi" } }
+"#;
+
+/// Longer than the time in which a Job that is created late ends and is deleted.
+const JOB_LIFETIME: Duration = Duration::from_secs(180);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Command {
+    Backup,
+    Apply,
+    Drill,
+}
+
+struct Run {
+    /// `None` if the process was killed, or could not plan.
+    end: Option<ReconcileEnd>,
+    effects: usize,
+    has_verified: bool,
+}
+
+fn read(more: &str) -> Stack {
+    tsinfra::stack::read("stack.toml", &format!("{STACK}{more}")).unwrap()
+}
+
+fn run(scene: &TrialContext, stack: &Stack, command: Command, fault: Option<(usize, Fault)>) -> Run {
+    let holder = if fault.is_some() { "anna" } else { "carla" };
+    let world = FaultyWorld::new(scene, holder, command == Command::Drill, fault.into_iter().collect());
+    let has_verified = Cell::new(false);
+    let on_event = |event: ReconcileEvent<'_>| match event {
+        ReconcileEvent::Applying(plan) => world.start_part(plan),
+        ReconcileEvent::Step(plan, event) if matches!(event.kind, StepEventKind::Done { .. }) => {
+            has_verified.set(has_verified.get() || plan.restores().any(|it| *it.2 == event.step));
+        }
+        _ => {}
+    };
+    let (stop, lock_timeout) = (&AtomicBool::new(false), Duration::from_secs(400));
+    let reconciler = Reconciler { world: &world, holder, lock_timeout, stop, approve: &|_| true, on_event: &on_event };
+    let (all, create) = (Selection::default(), BackupRequest::Create(vec!["nightly".to_owned()]));
+    let request = ReconcileRequest {
+        planning: PlanRequest { stack, digest: "", purpose: PlanPurpose::Apply, consents: &[] },
+        operation: match command {
+            Command::Backup => ReconcileOperation::Backup(&create, "backup STACK"),
+            Command::Apply | Command::Drill => ReconcileOperation::Converge(&all),
+        },
+        invocation: &Default::default(),
+        sources: &BTreeMap::new(),
+    };
+    let drill = DrillRequest { backup: &stack.backups["nightly"], id: None, with_plan: false };
+    let end = block_on(world.run_until_killed(async {
+        match command {
+            Command::Drill => reconciler.drill(&request, &drill, &|_| ()).await.ok(),
+            _ => reconciler.run(&request).await.ok().map(|it| it.1),
+        }
+    }));
+    Run { end: end.flatten(), effects: world.effects(), has_verified: has_verified.get() }
+}
+
+/// A running cluster with data and one backup.
+fn backed_up() -> SimCluster {
+    let stack = read("");
+    let running = block_on(matrix::after_apply(&matrix::initial_world(&stack), &stack));
+    let scene = TrialContext::new(&matrix::with_data(running), &stack);
+    assert_eq!(run(&scene, &stack, Command::Backup, None).end, Some(ReconcileEnd::Complete));
+    scene.advance(Duration::from_secs(60));
+    scene.sandbox.snapshot()
+}
+
+/// A different Kubernetes cluster, with access to the same repository.
+fn elsewhere(source: &SimCluster) -> SimCluster {
+    let mut cluster = matrix::initial_world(&read(""));
+    cluster.backups.repositories.clone_from(&source.backups.repositories);
+    // The same seed would repeat the IDs of the source.
+    cluster.seed += 1;
+    cluster
+}
+
+fn listed(cluster: &SimCluster) -> Vec<BackupSummary> {
+    let all = cluster.backups.repositories.values().flat_map(|it| &it.snapshots);
+    let snapshots = all.map(|(id, it)| ResticSnapshot { id: id.clone(), tags: it.tags.clone() });
+    Catalog { snapshots: snapshots.collect() }.backups()
+}
+
+fn has_rows_of(cluster: &SimCluster, source: &SimCluster) -> bool {
+    !source.backups.rows.is_empty() && cluster.backups.rows.values().eq(source.backups.rows.values())
+}
+
+/// Injects each fault at each effect. `check` sees the cluster after the faulty run, and again after the rerun.
+fn exhaust(
+    (base, monitored): (&SimCluster, &Stack),
+    (stack, command): (&Stack, Command),
+    faults: &[Fault],
+    mut check: impl FnMut(&SimCluster, &Run) -> Result<(), String>,
+) {
+    let effects = run(&TrialContext::new(base, monitored), stack, command, None).effects;
+    assert!(effects > 15, "{effects}");
+    let mut failures = Vec::new();
+    for fault in (0..effects).flat_map(|effect| faults.iter().map(move |it| (effect, *it))) {
+        let scene = TrialContext::new(base, monitored);
+        let mut wrong = Vec::new();
+        let faulty = run(&scene, stack, command, Some(fault));
+        wrong.extend(check(&scene.sandbox.snapshot(), &faulty).err());
+        scene.sandbox.modify_cluster(SimCluster::clear_faults);
+        scene.advance(JOB_LIFETIME);
+        wrong.extend(leftovers(&scene.sandbox.snapshot(), fault.1));
+        // A drill that has completed is not repeated, because nothing is left to converge.
+        if command != Command::Drill || faulty.end != Some(ReconcileEnd::Complete) {
+            let again = run(&scene, stack, command, None);
+            let has_verified = again.has_verified || faulty.has_verified;
+            if again.end != Some(ReconcileEnd::Complete) {
+                wrong.push(format!("the rerun ends with {:?}", again.end));
+            }
+            wrong.extend(check(&scene.sandbox.snapshot(), &Run { has_verified, ..again }).err());
+            wrong.extend(leftovers(&scene.sandbox.snapshot(), CrashAfter));
+        }
+        wrong.extend(scene.monitor.borrow().violations());
+        if !wrong.is_empty() {
+            failures.push((format!("{fault:?}: {}", wrong.join("; ")), scene.journal.take()));
+        }
+    }
+    if let Some((_, journal)) = failures.first() {
+        let all: Vec<&str> = failures.iter().map(|it| it.0.as_str()).collect();
+        panic!("{}\n\nThe first failure:\n{}", all.join("\n"), journal.join("\n"));
+    }
+}
+
+/// Returns the Jobs, pods and staging files that remain.
+fn leftovers(cluster: &SimCluster, fault: Fault) -> Vec<String> {
+    let objects = cluster.objects.keys().filter(|it| it.name.starts_with("restic-"));
+    // A lost node kills the Job and the member, so only the next Job can delete their files.
+    let files = cluster.backups.staging.values().filter(|_| fault != NodeLost).flat_map(|it| it.files.keys());
+    objects.map(ToString::to_string).chain(files.map(|it| format!("files/{it}"))).map(|it| format!("{it} remains")).collect()
+}
+
+#[test]
+fn backup_survives_faults() {
+    let (base, stack, mut proven) = (backed_up(), read(""), BTreeSet::new());
+    let faults = [
+        CrashAfter, RequestLost, AnswerLost, Late, Refused, LookFails, Slow, MemberCrashes, PodDeleted, NodeLost, DatabaseSilent,
+        LockDeleted,
+    ];
+    exhaust((&base, &stack), (&stack, Command::Backup), &faults, |cluster, end| {
+        let backups = listed(cluster);
+        let is_new = backups.last().ok_or("no backup is left")?.id != listed(&base)[0].id;
+        if end.end == Some(ReconcileEnd::Complete) && !is_new {
+            return Err("the command succeeds without a new backup".to_owned());
+        }
+        for backup in backups {
+            // Backups with the same files restore alike.
+            let all = cluster.backups.repositories.values().flat_map(|it| it.snapshots.values());
+            let own = all.filter(|it| it.tags.contains(&format!("backup={}", backup.id)));
+            let files: BTreeSet<String> = own.map(|it| format!("{:?}", it.files)).collect();
+            if proven.insert((files, backup.values, is_new)) {
+                let stack = read(&format!("restore = {{ from = \"backup.nightly\", at = \"{}\" }}", backup.id));
+                let scene = TrialContext::new(&elsewhere(cluster), &stack);
+                let end = run(&scene, &stack, Command::Apply, None).end;
+                if end != Some(ReconcileEnd::Complete) || !has_rows_of(&scene.sandbox.snapshot(), &base) {
+                    return Err(format!("backup {} does not restore: {end:?}", backup.id));
+                }
+            }
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn restore_survives_faults() {
+    let (source, stack) = (backed_up(), read("restore = { from = \"backup.nightly\" }"));
+    let faults = [CrashAfter, RequestLost, AnswerLost, LookFails, MemberCrashes, PodDeleted];
+    exhaust((&elsewhere(&source), &stack), (&stack, Command::Apply), &faults, |cluster, run| {
+        let is_open = cluster.get(&ObjectKey::namespaced(Kind::Service, "tsdb", "db")).is_some();
+        match (is_open, run.end == Some(ReconcileEnd::Complete)) {
+            (true, _) if !run.has_verified => Err("clients are admitted before the verification".to_owned()),
+            (true, _) if !has_rows_of(cluster, &source) => Err("the restored rows differ".to_owned()),
+            (false, true) => Err("the apply succeeds without a client Service".to_owned()),
+            _ => Ok(()),
+        }
+    });
+}
+
+/// The monitor watches the temporary stack, so any change to an object of the original breaks rule 1.
+#[test]
+fn drill_survives_faults() {
+    let (base, stack) = (backed_up(), read(""));
+    let copy = scratch::stack(&stack, &stack.backups["nightly"], &stack.clusters["db"], None).unwrap();
+    exhaust((&base, &copy), (&stack, Command::Drill), &[CrashAfter, RequestLost], |cluster, run| {
+        let is_verified = listed(cluster)[0].verified.is_some();
+        let mut new = cluster.objects.keys().filter(|it| base.get(it).is_none());
+        match (new.next(), run.end == Some(ReconcileEnd::Complete)) {
+            _ if is_verified && !run.has_verified => Err("an unverified backup is recorded".to_owned()),
+            (_, true) if !is_verified => Err("the drill is not recorded".to_owned()),
+            (Some(key), true) => Err(format!("{key} remains")),
+            _ => Ok(()),
+        }
+    });
+}
