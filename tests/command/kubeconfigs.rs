@@ -25,8 +25,7 @@ fn kubeconfig(server: &str, user: &str) -> String {
 
 /// The URL of a closed local port.
 fn closed_port_url() -> String {
-    let port = TcpListener::bind(("127.0.0.1", 0)).and_then(|it| it.local_addr());
-    format!("https://127.0.0.1:{}", port.expect("a port").port())
+    format!("https://{}", crate::reserved_port::reserved_address())
 }
 
 /// Environment variables that would affect the tests.

@@ -12,6 +12,8 @@ mod golden_file;
 mod init;
 mod installing;
 mod iotdb_start;
+#[path = "../live/reserved_port.rs"]
+mod reserved_port;
 mod json;
 mod stored_formats;
 mod kubeconfigs;

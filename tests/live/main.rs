@@ -34,6 +34,7 @@ mod prometheus;
 mod proxy;
 mod request_log;
 mod requests;
+mod reserved_port;
 mod restic;
 mod permissions;
 mod sandbox;

@@ -186,8 +186,7 @@ fn every_panel_has_data() {
     let job = json!({ "job_name": "members", "scrape_interval": "1s", "static_configs": Vec::from_iter(targets) });
     fs::write(folder.path().join("prometheus.yml"), json!({ "scrape_configs": [job] }).to_string())
         .expect("a file");
-    let address =
-        TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a free port");
+    let address = crate::reserved_port::reserved_address();
     let server = Command::new("prometheus")
         .current_dir(folder.path())
         .args([

@@ -1,7 +1,7 @@
 //! Fetches modules from, and checks images in, a real OCI registry on loopback.
 
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -32,8 +32,7 @@ struct Registry {
 
 impl Registry {
     fn start(folder: &Path) -> Self {
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a port");
-        let address = free.to_string();
+        let address = crate::reserved_port::reserved_address().to_string();
         let store = folder.join("registry");
         let config = format!(
             "version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {}\nhttp:\n  addr: {address}\n",
