@@ -8,7 +8,6 @@ mod backup;
 mod catch_up;
 pub mod event;
 pub mod expect;
-mod expansion;
 pub mod lock_guard;
 pub mod identity;
 pub mod jobs;

@@ -11,7 +11,6 @@ pub mod sealed;
 pub mod stack;
 pub mod inventory;
 pub mod observed;
-pub mod certificates;
 pub mod lock;
 pub mod backup;
 pub mod plan;

@@ -91,6 +91,11 @@ pub fn is_certificates_name(secret: &str) -> bool {
     secret.ends_with("-certificates")
 }
 
+pub fn backup_job_name(subject: &str, hash: &str) -> String {
+    let readable: String = subject.chars().take(40).collect();
+    format!("restic-{}-{hash}", readable.trim_end_matches('-'))
+}
+
 pub fn budget_name(cluster: &str, domain: &str) -> String {
     format!("{cluster}-{domain}")
 }

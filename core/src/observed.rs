@@ -1,12 +1,13 @@
 //! An observation: a snapshot of Kubernetes and the databases, as plain data.
 
-mod certificate;
+pub mod certificates;
 mod member;
 mod memo;
 mod objects;
 pub mod replication;
 pub mod shutdown;
 mod scope;
+mod supplied_certificate;
 mod version;
 
 use std::borrow::Cow;
@@ -15,16 +16,16 @@ use std::sync::Arc;
 
 use db_engine::drivers::driver;
 use db_engine::engine::{Outage, Topology, Unsupported};
-use db_engine::replica_map::ReplicaMap;
+use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::replication::Streams;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub use certificate::SuppliedCertificate;
 pub use member::{Member, stop_delay};
 pub use memo::Memo;
 pub use objects::Objects;
 pub use scope::{DatabaseScope, ListRequest, ReadScope};
+pub use supplied_certificate::SuppliedCertificate;
 pub use version::ObjectVersion;
 
 use crate::inventory::{Inventory, apply_set_id};

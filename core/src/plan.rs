@@ -402,7 +402,8 @@ impl Plan {
                 .steps
                 .values()
                 .filter(|step| {
-                    step.risk == Risk::Deletes && !matches!(step.action, Action::Execute { .. } | Action::Backup(_))
+                    step.risk == Risk::Deletes
+                        && !matches!(step.action, Action::Execute { .. } | Action::Backup(_))
                 })
                 .count(),
             deletes_unknown_amount: self.steps.values().any(|step| {

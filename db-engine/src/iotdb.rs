@@ -30,7 +30,7 @@ use crate::engine::{
     MembershipChanges, Protocol, Request, ResponseError, Topology, TopologyQueries, Unsupported,
     Workloads, check_no_colon,
 };
-use crate::replica_map::ReplicaMap;
+use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Answer, SqlDialect, Statement};
 use crate::workload::Workload;
 

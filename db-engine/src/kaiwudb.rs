@@ -34,7 +34,7 @@ use crate::engine::{
 };
 use crate::kaiwudb::dialect::KaiwudbDialect;
 use crate::placement::layout::InvalidGroup;
-use crate::replica_map::ReplicaMap;
+use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Answer, Statement, sqlstate};
 use crate::workload::Workload;
 

@@ -10,7 +10,6 @@ pub mod secret;
 pub mod statement;
 pub mod workload;
 pub mod placement;
-pub mod replica_map;
 pub mod topology;
 pub mod replication;
 pub mod database_change;

@@ -15,6 +15,7 @@ pub mod fill;
 pub mod forecast;
 pub mod obstacle;
 pub mod layout;
+pub mod replica_map;
 pub mod leaders;
 pub mod rounds;
 pub mod separate;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::{EngineKind, KaiwudbVariant};
 use crate::engine::StopDelay;
-use crate::replica_map::{Load, LoadError, ReplicaMap};
+use crate::placement::replica_map::{Load, LoadError, ReplicaMap};
 use crate::statement::{Answer, HIDDEN, Statement};
 use crate::topology::Topology;
 

@@ -8,13 +8,13 @@ use crate::cluster::EngineKind;
 use crate::engine::{StopDelay, Topology};
 use crate::iotdb::sim::IotdbSim;
 use crate::kaiwudb::sim::KaiwudbSim;
+use crate::placement::replica_map::ReplicaMap;
 use crate::process::Simulation;
-use crate::replica_map::ReplicaMap;
 use crate::statement::{Answer, Statement};
 use crate::tdengine::sim::TdengineSim;
 
+pub use crate::placement::replica_map::{Load, LoadError};
 pub use crate::process::{DatabaseProcess, ProcessKind, RemovalReaction, environment, variable};
-pub use crate::replica_map::{Load, LoadError};
 
 /// A simulated cluster. Times are milliseconds on any monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,14 +152,14 @@ impl Simulated {
         self.inner_mut().answer(address, statement, now_ms)
     }
 
-    /// Creates a database with default options unless it exists, as a restore does.
+    /// Creates a database with default options unless it exists, as a restore does. `groups` is its number of vgroups (TDengine).
     ///
     /// # Errors
     /// Why the cluster cannot create the database.
-    pub fn restore_database(&mut self, name: &str) -> Result<(), String> {
+    pub fn restore_database(&mut self, name: &str, groups: u32) -> Result<(), String> {
         match self {
             Self::Iotdb(sim) => sim.restore_database(name),
-            Self::Tdengine(sim) => return sim.restore_database(name),
+            Self::Tdengine(sim) => return sim.restore_database(name, groups),
             Self::Kaiwudb(sim) => sim.restore_database(name),
         }
         Ok(())

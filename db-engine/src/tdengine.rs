@@ -29,7 +29,7 @@ use crate::engine::{
     OutageCause, Protocol, Request, ResponseError, StopDelay, Topology, TopologyQueries,
     Unsupported, Voter, Workloads, check_no_colon,
 };
-use crate::replica_map::ReplicaMap;
+use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Answer, Statement};
 use crate::workload::Workload;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Durability;
-use crate::replica_map::ReplicaMap;
+use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Parameter, Statement};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use db_engine::drivers::driver;
 use db_engine::engine::{DiagnosisStep, Login, Outage, ResponseError, Topology};
-use db_engine::replica_map::ReplicaMap;
+use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::statement::{Answer, Statement};
 use tokio::time::timeout;
 

@@ -16,7 +16,9 @@ struct Site(tempfile::TempDir);
 impl Site {
     fn new(shipped: &str, cluster: &str, keys: &str) -> Self {
         let (site, text) = (Self(folder()), fs::read_to_string(stack(shipped)).expect("the stack"));
-        let backup = format!("[backup.nightly]\ncluster = \"{cluster}\"\nsecret = \"backup-login\"\n{keys}\n");
+        let backup = format!(
+            "[backup.nightly]\ncluster = \"{cluster}\"\nsecret = \"backup-login\"\n{keys}\n"
+        );
         fs::write(site.0.path().join("stack.toml"), format!("{text}\n{backup}")).expect("written");
         site.run("apply --auto-approve", 0);
         site.run("load --databases 2 --groups 4 --size 1Gi", 0);
@@ -58,7 +60,7 @@ impl Site {
 const S3: &str = "repository = \"s3:https://s3.plant.example/backups\"";
 
 /// Backs up, drills, restores one database, and restores the whole cluster in a new sandbox that has only the repository.
-fn lifecycle(site: &Site, cluster: &str, database: &str) {
+fn lifecycle(site: &Site, cluster: &str, (database, series): (&str, u64)) {
     site.expect("backup --auto-approve", 0, "in 4 GiB of files, and added 4 GiB");
     site.expect("drill --auto-approve", 0, "Drill complete!");
     let first = site.backups().remove(0);
@@ -68,34 +70,39 @@ fn lifecycle(site: &Site, cluster: &str, database: &str) {
     site.expect(&copy, 4, "database `copy` exists");
     site.expect("plan", 0, "No changes.");
     site.run("backup --auto-approve", 0);
-    let added = |it: &Value| it["values"].as_u64().zip(first["values"].as_u64()).map(|(new, old)| new - old);
-    assert!(matches!(added(&site.backups()[1]), Some(172_800 | 345_600)), "{:?}", site.backups());
+    let added = |it: &Value| {
+        it["values"].as_u64().zip(first["values"].as_u64()).map(|(new, old)| new - old)
+    };
+    assert_eq!(added(&site.backups()[1]), Some(series * 86_400));
     let values = site.backups().remove(1)["values"].take();
     site.edit("\nengine ", "\nrestore = { from = \"backup.nightly\" }\nengine ");
     site.expect("plan", 0, "No changes.");
-    let (path, repositories) = (site.0.path().join(".tsinfra"), |it: &Sandbox| it.snapshot().backups.repositories.clone());
+    let (path, repositories) =
+        (site.0.path().join(".tsinfra"), |it: &Sandbox| it.snapshot().backups.repositories.clone());
     let kept = repositories(&Sandbox::open(&path).expect("the sandbox"));
     fs::remove_dir_all(&path).expect("removed");
-    Sandbox::open(&path).expect("a sandbox").modify_cluster(|it| (it.seed, it.backups.repositories) = (2, kept));
+    Sandbox::open(&path)
+        .expect("a sandbox")
+        .modify_cluster(|it| (it.seed, it.backups.repositories) = (2, kept));
     site.expect("apply --auto-approve", 0, &format!("The fingerprints of {values} values match."));
     site.expect("plan", 0, "No changes.");
 }
 
 #[test]
 fn iotdb_lifecycle() {
-    lifecycle(&Site::new("quickstart", "demo", S3), "demo", "load1");
+    lifecycle(&Site::new("quickstart", "demo", S3), "demo", ("load1", 2));
 }
 
 #[test]
 fn kaiwudb_lifecycle() {
     let keys = format!("{S3}\ndrill_path = \"/data/kaiwudb/drill\"");
-    lifecycle(&Site::new("kaiwudb", "power", &keys), "power", "defaultdb");
+    lifecycle(&Site::new("kaiwudb", "power", &keys), "power", ("defaultdb", 8));
 }
 
 #[test]
 fn tdengine_lifecycle() {
     let keys = format!("{S3}\ndrill_path = \"/data/tdengine/drill\"");
-    lifecycle(&Site::new("tdengine", "power", &keys), "power", "load1");
+    lifecycle(&Site::new("tdengine", "power", &keys), "power", ("load1", 2));
 }
 
 #[test]
@@ -104,19 +111,45 @@ fn output_matches_golden_files() {
     check("backups-no-repository", &site.run("backups", 1));
     site.run("backup --auto-approve", 0);
     check("backup", &site.run("backup --auto-approve", 0));
-    let is_progress = |it: &&str| it.contains("/quickstart/") || it.contains("drill-") || it.starts_with(' ');
+    let is_progress =
+        |it: &&str| it.contains("/quickstart/") || it.contains("drill-") || it.starts_with(' ');
     let drill = site.run("drill --auto-approve", 0);
-    check("drill", &drill.lines().filter(|it| !is_progress(it) && !it.is_empty()).flat_map(|it| [it, "\n"]).collect::<String>());
+    check(
+        "drill",
+        &drill
+            .lines()
+            .filter(|it| !is_progress(it) && !it.is_empty())
+            .flat_map(|it| [it, "\n"])
+            .collect::<String>(),
+    );
     site.run("backup --auto-approve", 0);
     check("backups", &site.run("backups", 0));
     check("backups-json", &serde_json::to_string_pretty(&site.backups()).expect("JSON"));
     let restore = "restore demo --database load1 --auto-approve";
-    check("restore-range", &site.run(&format!("{restore} --as march --from 2025-03-01 --to 2025-03-08"), 0));
+    check(
+        "restore-range",
+        &site.run(&format!("{restore} --as march --from 2025-03-01 --to 2025-03-08"), 0),
+    );
     check("restore-refused", &site.run(restore, 4));
-    check("restore-overwrite", &site.run(&format!("{restore} --consent cluster.demo.database.load1.overwrite"), 0));
-    site.expect(&format!("{restore} --from 2025-03-01"), 4, "a time range needs a database of its own");
-    site.expect("restore demo --database root.load0 --as copy --auto-approve", 4, "cannot rename a tree-model database");
-    site.expect("restore demo --database lod1 --auto-approve", 3, "has no database `lod1`. It has load1, root.load0");
+    check(
+        "restore-overwrite",
+        &site.run(&format!("{restore} --consent cluster.demo.database.load1.overwrite"), 0),
+    );
+    site.expect(
+        &format!("{restore} --from 2025-03-01"),
+        4,
+        "a time range needs a database of its own",
+    );
+    site.expect(
+        "restore demo --database root.load0 --as copy --auto-approve",
+        4,
+        "cannot rename a tree-model database",
+    );
+    site.expect(
+        "restore demo --database lod1 --auto-approve",
+        3,
+        "has no database `lod1`. It has load1, root.load0",
+    );
 }
 
 #[test]
@@ -126,11 +159,59 @@ fn repository_faults_are_reported() {
     site.run("sandbox fail repository", 0);
     site.expect("backup --auto-approve", 3, "cannot open PVC backups");
     site.expect("sandbox recover repository", 0, "repository has recovered");
+    site.expect("drill --auto-approve --at 2026", 1, "the repository has no backup 2026");
+    site.run("drill --auto-approve", 0);
     site.run("sandbox fail repository-data", 0);
-    site.expect("drill --auto-approve", 3, "ciphertext verification failed");
+    site.expect("drill --auto-approve", 3, "as verified. The cause: ");
+    site.expect("status", 0, "age of the newest verified: none");
     assert!(site.backups()[0]["verified"].is_null());
     site.expect("sandbox recover", 0, "All failures are cleared");
     site.expect("drill --auto-approve", 0, "Drill complete!");
+    assert!(site.backups()[0]["verified"].is_object());
+}
+
+#[test]
+fn empty_replacement_cluster_is_not_restored_by_default() {
+    let site = Site::new("quickstart", "demo", S3);
+    site.run("backup --auto-approve", 0);
+    let full = site.backups().remove(0);
+    let destroy = "destroy --consent cluster.demo --auto-approve";
+    for command in [destroy, "apply --auto-approve", "backup --auto-approve", destroy] {
+        site.run(command, 0);
+    }
+    site.edit("\nengine ", "\nrestore = { from = \"backup.nightly\" }\nengine ");
+    site.expect("apply --auto-approve", 3, "has 0 values, but backup");
+    site.edit("from = ", &format!("at = {}, from = ", full["id"]));
+    site.expect("apply --auto-approve", 0, &format!("of {} values match", full["values"]));
+}
+
+#[test]
+fn older_release_does_not_restore_a_backup() {
+    let site = Site::new("quickstart", "demo", S3);
+    site.run("backup --auto-approve", 0);
+    site.run("destroy --consent cluster.demo --auto-approve", 0);
+    site.edit("\nengine ", "\nrestore = { from = \"backup.nightly\" }\nengine ");
+    site.edit("\"2.0.11\"", "\"1.3.5\"");
+    site.expect("apply --auto-approve", 3, "which version 1.3.5 may be unable to read");
+}
+
+#[test]
+fn drill_with_plan_takes_the_consent_of_the_original() {
+    let site = Site::new("tdengine", "power", S3);
+    site.run("backup --auto-approve", 0);
+    site.edit("\"3.3.8.8\"", "\"3.4.0.0\"");
+    site.expect("drill --with-plan --auto-approve", 4, "--consent");
+    site.expect("drill --with-plan --consent cluster.power --auto-approve", 0, "Drill complete!");
+}
+
+#[test]
+fn backup_before_an_upgrade_deletes_no_older_backup() {
+    let keys = format!("{S3}\nbefore_risky_steps = true\nkeep = {{ last = 1 }}");
+    let site = Site::new("quickstart", "cluster.demo", &keys);
+    site.run("backup --auto-approve", 0);
+    site.edit("\"2.0.11\"", "\"2.0.12\"");
+    site.expect("apply --auto-approve", 0, "Backup complete!");
+    assert_eq!(site.backups().len(), 2);
 }
 
 #[test]
@@ -158,6 +239,10 @@ fn local_tier_needs_a_drill_path() {
 /// A crash during the destroy leaves no database to back up, so the simulated user follows the refusal's fix.
 #[test]
 fn plan_with_a_backup_can_be_rehearsed() {
-    let site = Site::new("quickstart", "demo", "repository = { claim = \"backups\" }\nbefore_risky_steps = true");
+    let site = Site::new(
+        "quickstart",
+        "demo",
+        "repository = { claim = \"backups\" }\nbefore_risky_steps = true",
+    );
     site.run("rehearse --destroy --quick", 0);
 }

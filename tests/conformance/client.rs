@@ -13,12 +13,12 @@ use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
-use tsinfra::certificates::CLIENT_FILES;
 use tsinfra::desired::{certificates, labels, members};
 use tsinfra::k8s::object::Kind;
 use tsinfra::live::LiveWorld;
 use tsinfra::live::local_port::LocalPort;
 use tsinfra::observed::ListRequest;
+use tsinfra::observed::certificates::CLIENT_FILES;
 use tsinfra::stack::{Cluster, Stack};
 
 use crate::postgres;

@@ -8,7 +8,7 @@ use tokio::net::TcpSocket;
 ///
 /// The socket stays bound until the process exits. If it were closed, the kernel could assign the
 /// port to the server of another test.
-pub fn reserved_address() -> SocketAddr {
+pub(crate) fn reserved_address() -> SocketAddr {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.set_reuseaddr(true).expect("SO_REUSEADDR");
     socket.bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a free port");

@@ -1,4 +1,5 @@
 //! Runs the script of the backup Jobs with real restic and BusyBox, against the known pitfalls of restic.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, chown};

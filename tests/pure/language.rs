@@ -194,7 +194,7 @@ fn aliases_resolve_to_keys() {
         let found = language::find_by_alias(&entries, word);
         assert!(found.iter().any(|entry| entry.key.name == key), "{word}: {found:#?}");
     }
-    for word in ["podDisruptionBudget", "backup", "anti-affinity", "grafana"] {
+    for word in ["podDisruptionBudget", "restic", "anti-affinity", "grafana"] {
         assert!(language::topic(word).is_some(), "{word}");
     }
 }

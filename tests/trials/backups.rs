@@ -13,7 +13,9 @@ use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::plan::PlanPurpose;
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::drill::DrillRequest;
-use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler};
+use tsinfra::reconcile::{
+    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler,
+};
 use tsinfra::rehearsal::faults::fault::Fault::{self, *};
 use tsinfra::rehearsal::faults::faulty::FaultyWorld;
 use tsinfra::rehearsal::matrix;
@@ -57,9 +59,15 @@ fn read(more: &str) -> Stack {
     tsinfra::stack::read("stack.toml", &format!("{STACK}{more}")).unwrap()
 }
 
-fn run(scene: &TrialContext, stack: &Stack, command: Command, fault: Option<(usize, Fault)>) -> Run {
+fn run(
+    scene: &TrialContext,
+    stack: &Stack,
+    command: Command,
+    fault: Option<(usize, Fault)>,
+) -> Run {
     let holder = if fault.is_some() { "anna" } else { "carla" };
-    let world = FaultyWorld::new(scene, holder, command == Command::Drill, fault.into_iter().collect());
+    let world =
+        FaultyWorld::new(scene, holder, command == Command::Drill, fault.into_iter().collect());
     let has_verified = Cell::new(false);
     let on_event = |event: ReconcileEvent<'_>| match event {
         ReconcileEvent::Applying(plan) => world.start_part(plan),
@@ -69,7 +77,14 @@ fn run(scene: &TrialContext, stack: &Stack, command: Command, fault: Option<(usi
         _ => {}
     };
     let (stop, lock_timeout) = (&AtomicBool::new(false), Duration::from_secs(400));
-    let reconciler = Reconciler { world: &world, holder, lock_timeout, stop, approve: &|_| true, on_event: &on_event };
+    let reconciler = Reconciler {
+        world: &world,
+        holder,
+        lock_timeout,
+        stop,
+        approve: &|_| true,
+        on_event: &on_event,
+    };
     let (all, create) = (Selection::default(), BackupRequest::Create(vec!["nightly".to_owned()]));
     let request = ReconcileRequest {
         planning: PlanRequest { stack, digest: "", purpose: PlanPurpose::Apply, consents: &[] },
@@ -116,7 +131,8 @@ fn listed(cluster: &SimCluster) -> Vec<BackupSummary> {
 }
 
 fn has_rows_of(cluster: &SimCluster, source: &SimCluster) -> bool {
-    !source.backups.rows.is_empty() && cluster.backups.rows.values().eq(source.backups.rows.values())
+    !source.backups.rows.is_empty()
+        && cluster.backups.rows.values().eq(source.backups.rows.values())
 }
 
 /// Injects each fault at each effect. `check` sees the cluster after the faulty run, and again after the rerun.
@@ -162,15 +178,34 @@ fn exhaust(
 fn leftovers(cluster: &SimCluster, fault: Fault) -> Vec<String> {
     let objects = cluster.objects.keys().filter(|it| it.name.starts_with("restic-"));
     // A lost node kills the Job and the member, so only the next Job can delete their files.
-    let files = cluster.backups.staging.values().filter(|_| fault != NodeLost).flat_map(|it| it.files.keys());
-    objects.map(ToString::to_string).chain(files.map(|it| format!("files/{it}"))).map(|it| format!("{it} remains")).collect()
+    let files = cluster
+        .backups
+        .staging
+        .values()
+        .filter(|_| fault != NodeLost)
+        .flat_map(|it| it.files.keys());
+    objects
+        .map(ToString::to_string)
+        .chain(files.map(|it| format!("files/{it}")))
+        .map(|it| format!("{it} remains"))
+        .collect()
 }
 
 #[test]
 fn backup_survives_faults() {
     let (base, stack, mut proven) = (backed_up(), read(""), BTreeSet::new());
     let faults = [
-        CrashAfter, RequestLost, AnswerLost, Late, Refused, LookFails, Slow, MemberCrashes, PodDeleted, NodeLost, DatabaseSilent,
+        CrashAfter,
+        RequestLost,
+        AnswerLost,
+        Late,
+        Refused,
+        LookFails,
+        Slow,
+        MemberCrashes,
+        PodDeleted,
+        NodeLost,
+        DatabaseSilent,
         LockDeleted,
     ];
     exhaust((&base, &stack), (&stack, Command::Backup), &faults, |cluster, end| {
@@ -185,10 +220,15 @@ fn backup_survives_faults() {
             let own = all.filter(|it| it.tags.contains(&format!("backup={}", backup.id)));
             let files: BTreeSet<String> = own.map(|it| format!("{:?}", it.files)).collect();
             if proven.insert((files, backup.values, is_new)) {
-                let stack = read(&format!("restore = {{ from = \"backup.nightly\", at = \"{}\" }}", backup.id));
+                let stack = read(&format!(
+                    "restore = {{ from = \"backup.nightly\", at = \"{}\" }}",
+                    backup.id
+                ));
                 let scene = TrialContext::new(&elsewhere(cluster), &stack);
                 let end = run(&scene, &stack, Command::Apply, None).end;
-                if end != Some(ReconcileEnd::Complete) || !has_rows_of(&scene.sandbox.snapshot(), &base) {
+                if end != Some(ReconcileEnd::Complete)
+                    || !has_rows_of(&scene.sandbox.snapshot(), &base)
+                {
                     return Err(format!("backup {} does not restore: {end:?}", backup.id));
                 }
             }
@@ -204,8 +244,12 @@ fn restore_survives_faults() {
     exhaust((&elsewhere(&source), &stack), (&stack, Command::Apply), &faults, |cluster, run| {
         let is_open = cluster.get(&ObjectKey::namespaced(Kind::Service, "tsdb", "db")).is_some();
         match (is_open, run.end == Some(ReconcileEnd::Complete)) {
-            (true, _) if !run.has_verified => Err("clients are admitted before the verification".to_owned()),
-            (true, _) if !has_rows_of(cluster, &source) => Err("the restored rows differ".to_owned()),
+            (true, _) if !run.has_verified => {
+                Err("clients are admitted before the verification".to_owned())
+            }
+            (true, _) if !has_rows_of(cluster, &source) => {
+                Err("the restored rows differ".to_owned())
+            }
             (false, true) => Err("the apply succeeds without a client Service".to_owned()),
             _ => Ok(()),
         }
@@ -216,15 +260,27 @@ fn restore_survives_faults() {
 #[test]
 fn drill_survives_faults() {
     let (base, stack) = (backed_up(), read(""));
-    let copy = scratch::stack(&stack, &stack.backups["nightly"], &stack.clusters["db"], None).unwrap();
-    exhaust((&base, &copy), (&stack, Command::Drill), &[CrashAfter, RequestLost], |cluster, run| {
-        let is_verified = listed(cluster)[0].verified.is_some();
-        let mut new = cluster.objects.keys().filter(|it| base.get(it).is_none());
-        match (new.next(), run.end == Some(ReconcileEnd::Complete)) {
-            _ if is_verified && !run.has_verified => Err("an unverified backup is recorded".to_owned()),
-            (_, true) if !is_verified => Err("the drill is not recorded".to_owned()),
-            (Some(key), true) => Err(format!("{key} remains")),
-            _ => Ok(()),
-        }
-    });
+    let copy =
+        scratch::stack(&stack, &stack.backups["nightly"], &stack.clusters["db"], None).unwrap();
+    exhaust(
+        (&base, &copy),
+        (&stack, Command::Drill),
+        &[CrashAfter, RequestLost],
+        |cluster, run| {
+            let is_verified = listed(cluster)[0].verified.is_some();
+            // A lost request can leave the temporary stack's Lease. It expires, and the next drill deletes it.
+            let mut new = cluster
+                .objects
+                .keys()
+                .filter(|it| base.get(it).is_none() && it.kind != Kind::Lease);
+            match (new.next(), run.end == Some(ReconcileEnd::Complete)) {
+                _ if is_verified && !run.has_verified => {
+                    Err("an unverified backup is recorded".to_owned())
+                }
+                (_, true) if !is_verified => Err("the drill is not recorded".to_owned()),
+                (Some(key), true) => Err(format!("{key} remains")),
+                _ => Ok(()),
+            }
+        },
+    );
 }

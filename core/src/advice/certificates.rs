@@ -3,9 +3,9 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::Advice;
-use crate::certificates::served;
 use crate::desired::certificates::{self, mount};
 use crate::k8s::object::Kind;
+use crate::observed::certificates::served;
 use crate::plan::invocation::Invocation;
 use crate::stack::Cluster;
 use crate::survey::StackSurvey;

@@ -63,7 +63,7 @@ pub(super) async fn run(
     Ok(result?.map(|result| StepOutput::Backup(Box::new(result))))
 }
 
-/// Deletes the Jobs that failed or interrupted steps have left. A Job that this misses ends by itself.
+/// Deletes the Jobs that failed or interrupted steps have left. Any other Job ends when its heartbeats stop.
 pub(super) async fn abandon(context: &StepContext<'_>, sessions: &Sessions<'_>) {
     for (action, session) in sessions.take_all() {
         let (request, report) = (sessions.lock_request, &|_| ());

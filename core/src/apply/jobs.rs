@@ -108,7 +108,7 @@ fn exit_message(pod: &LiveObject) -> Option<String> {
     let code = terminated.get("exitCode").and_then(Value::as_i64).filter(|code| *code != 0)?;
     let message = terminated.get("message").and_then(Value::as_str).map(str::trim);
     Some(match message.filter(|message| !message.is_empty()) {
-        Some(message) => message.to_owned(),
+        Some(message) => message.split_whitespace().collect::<Vec<_>>().join(" "),
         None => format!("the Job exited with code {code}"),
     })
 }

@@ -1,5 +1,7 @@
 //! Checks a step's completion condition against data read from the cluster, and explains why the condition does not hold yet.
 
+mod expansion;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::drivers::terms_for_member;
@@ -14,7 +16,7 @@ use crate::wording::replica_count;
 
 pub use super::step_progress::StepProgress;
 use super::step_progress::pending;
-use super::{expansion, jobs, pods};
+use super::{jobs, pods};
 
 pub fn scope(until: &Until, plan: &Plan) -> ReadScope {
     let database = |cluster: &str| ReadScope {

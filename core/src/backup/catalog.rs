@@ -42,11 +42,16 @@ impl ResticSnapshot {
 /// The tag that marks tsinfra's snapshots. Other snapshots in the repository are never read or deleted.
 const KIND: &str = "tsinfra";
 
+/// The tag with the time at which damage was found.
+pub const FOUND: &str = "found";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotKind {
     Files,
     Manifest,
     Drill,
+    /// The record that a restore found the backup damaged. It cancels the earlier drills.
+    Damage,
 }
 
 impl SnapshotKind {
@@ -55,6 +60,7 @@ impl SnapshotKind {
             Self::Files => "files",
             Self::Manifest => "manifest",
             Self::Drill => "drill",
+            Self::Damage => "damage",
         }
     }
 }
@@ -154,6 +160,12 @@ impl Catalog {
                 *newest = Verification { time, restore_seconds }.max(*newest);
             }
         }
+        for damage in self.snapshots.iter().filter(|it| it.is(SnapshotKind::Damage)) {
+            let (id, time) = (damage.tag("backup").unwrap_or_default(), damage.number(FOUND));
+            if drills.get(id).is_some_and(|it| Some(it.time) <= time) {
+                drills.remove(id);
+            }
+        }
         let summary = |manifest: &ResticSnapshot| {
             let id = manifest.tag("backup")?;
             Some(BackupSummary {
@@ -207,7 +219,18 @@ impl Catalog {
             .made_by
             .iter()
             .map(|(stack, name)| format!(" from backup.{name} of stack `{stack}`"));
-        backups.pop().ok_or_else(|| format!("{repository} has no backup{}", of.collect::<String>()))
+        let none = || format!("{repository} has no backup{}", of.collect::<String>());
+        let newest = backups.pop().ok_or_else(none)?;
+        // After a loss, the newest backup can be that of an empty replacement cluster.
+        let earlier: BTreeMap<_, _> = backups.iter().map(|it| (&it.series, it)).collect();
+        let earlier = earlier.into_values().filter(|it| it.series != newest.series);
+        match earlier.filter(|it| it.values > newest.values).max_by_key(|it| it.time) {
+            None => Ok(newest),
+            Some(larger) => Err(format!(
+                "the newest backup, {}, has {} values, but backup {} of an earlier cluster has {}. Choose one of them with `at` or --at",
+                newest.id, newest.values, larger.id, larger.values
+            )),
+        }
     }
 
     /// Returns the snapshots to delete with the backups `expired`: first their manifests, then everything else. The second list

@@ -1,7 +1,7 @@
 //! Builds the Jobs in which restic runs.
 //!
 //! A Job has a fixed name, so only one backup or restore can use a member at a time. The Job has none of the stack's labels: it
-//! matches no Service, and an apply does not treat it as a leftover. It ends by itself if tsinfra does.
+//! matches no Service, and an apply does not treat it as a leftover. It ends if tsinfra ends.
 
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
@@ -29,12 +29,7 @@ pub fn key(namespace: &str, subject: &str) -> ObjectKey {
     // The hash also makes the host name unique among the users of a repository. restic removes a lock of its own host as soon as
     // the process is gone.
     let hash = hex(&Sha256::digest(format!("{namespace}/{subject}")));
-    let readable: String = subject.chars().take(40).collect();
-    ObjectKey::namespaced(
-        Kind::Job,
-        namespace,
-        format!("restic-{}-{}", readable.trim_end_matches('-'), &hash[..6]),
-    )
+    ObjectKey::namespaced(Kind::Job, namespace, crate::names::backup_job_name(subject, &hash[..6]))
 }
 
 /// Returns the fields that a Job copies from the spec of a member's pod or pod template.

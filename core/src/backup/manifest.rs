@@ -118,6 +118,6 @@ impl BackupManifest {
     /// Returns the number of values that a restore compares, and the number that changed during the backup.
     pub fn counts(&self) -> (u64, u64) {
         let counts = self.fingerprints.values().flatten().map(|it| it.stable.counts());
-        counts.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
+        counts.fold((0, 0), |sum, it| (sum.0.saturating_add(it.0), sum.1.saturating_add(it.1)))
     }
 }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sha2::{Digest as _, Sha256};
 
 use crate::k8s::fields::hex;
+use crate::stack::addresses::ResourceAddress;
 use crate::stack::{
     AllowedSources, BackupSpec, Cluster, LocalVolume, PrepareMode, RequestedOperation, Stack, Tier,
     TierKind, TlsSource,
@@ -60,6 +61,16 @@ pub fn stack(
         requested: RequestedOperation::Drill(format!("drill STACK {}", backup.name)),
         ..original.clone()
     })
+}
+
+/// Returns `consents`, with each consent for the cluster `original` also given for its copy in the stack `copy`.
+pub fn consents(consents: &[String], original: &Cluster, copy: &Stack) -> Vec<String> {
+    let [from, to] =
+        [&original.name, &copy.name].map(|it| ResourceAddress::cluster(it).to_string());
+    let rest = consents.iter().filter_map(|it| it.strip_prefix(&from));
+    let copied =
+        rest.filter(|it| it.is_empty() || it.starts_with('.')).map(|it| format!("{to}{it}"));
+    copied.chain(consents.iter().cloned()).collect()
 }
 
 /// Moves the volumes of a local tier to new directories, which start with `directory`.

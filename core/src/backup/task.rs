@@ -33,7 +33,7 @@ pub enum BackupTask {
     /// Deletes those of the listed backups that the policy still does not keep.
     Expire { ids: BTreeSet<String>, keep: Retention },
     /// Reads the manifest of the backup to restore.
-    Select { source: RestoreSource, part: Option<DatabaseRestore>, target: RestoreTarget },
+    Select { source: Box<RestoreSource>, part: Option<DatabaseRestore>, target: RestoreTarget },
     /// Creates the definitions and loads the rows.
     Load,
     /// Compares the fingerprints, and creates the remaining definitions.
@@ -110,6 +110,8 @@ pub enum BackupResult {
         compared_values: u64,
         /// The values that changed during the backup, or that have expired since.
         skipped_values: u64,
+        /// The values in the requested time range, if there is one.
+        kept_values: Option<u64>,
         /// The users, privileges and other global objects that the database rejected.
         not_restored: Vec<String>,
     },

@@ -15,6 +15,9 @@ pub const LOCKED: i64 = 11;
 pub const WRONG_PASSWORD: i64 = 12;
 pub const NO_PASSWORD: i64 = 20;
 
+/// The exit code of a shell for a missing command.
+const NOT_FOUND: i64 = 127;
+
 /// The most characters of restic's output that an error message quotes.
 const CAUSE_CHARS_MAX: usize = 600;
 
@@ -101,18 +104,27 @@ impl WorkerCommand {
             (LOCKED, _) => format!(
                 "another restic process has locked {title}. Try again later: the lock of a dead process expires after 30 minutes. restic reported: {cause}"
             ),
+            (NOT_FOUND, _) => format!(
+                "the Job's image lacks restic or a BusyBox command. Mirror restic's own image without changes. The shell reported: {cause}"
+            ),
             _ if cause.to_lowercase().contains("no space left") => format!(
                 "a disk is full. Free some space or expand the volume. restic reported: {cause}"
             ),
             (_, Self::Open { .. }) => format!(
                 "cannot open {title}. Check that the store is reachable, that the bucket exists, and that Secret `{secret}` has valid keys. restic reported: {cause}"
             ),
-            (_, Self::Check) => format!(
+            _ if matches!(self, Self::Check) || is_damage(output) => format!(
                 "{title} is damaged or unreadable. Run `restic check --read-data` and `restic repair` on it, and take a new backup. restic reported: {cause}"
             ),
             (code, _) => format!("restic exited with code {code}: {cause}"),
         }
     }
+}
+
+/// True if a command failed because stored data is corrupt or missing. restic has no exit code for that.
+pub fn is_damage(output: &CommandOutput) -> bool {
+    let signs = ["verification failed", "wrong data returned", "not found in repository"];
+    output.exit_code != 0 && signs.iter().any(|it| output.stderr.contains(it))
 }
 
 /// Extracts the distinct messages at the end of a command's error output. With `--json`, restic prints its errors as JSON.

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::{DesiredObject, labels, members};
-use crate::certificates::served::{ANNOTATION_EXTRA_NAMES, ANNOTATION_PREVIOUS_EXPIRY};
-use crate::certificates::{self, ANNOTATION_SERVER_ONLY};
 use crate::k8s::object::{
     ANNOTATION_CERTIFICATES, ANNOTATION_NAMES, ANNOTATION_RENEWED, Kind, ObjectKey,
 };
 use crate::k8s::views::StatefulSetView;
 use crate::observed::Observed;
+use crate::observed::certificates::served::{ANNOTATION_EXTRA_NAMES, ANNOTATION_PREVIOUS_EXPIRY};
+use crate::observed::certificates::{self, ANNOTATION_SERVER_ONLY};
 use crate::stack::addresses::certificate_secret_name;
 use crate::stack::{Cluster, Stack, TlsSource};
 

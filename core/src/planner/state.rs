@@ -104,7 +104,9 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
 
 /// Records the databases that the plan starts to restore, so that a later plan can continue them.
 pub fn with_restores(plan: &Plan, mut inventory: Inventory) -> Inventory {
-    let overwrites = plan.backup_actions().any(|(_, it)| matches!(it.task, BackupTask::Select { target: RestoreTarget::Existing, .. }));
+    let overwrites = plan.backup_actions().any(|(_, it)| {
+        matches!(it.task, BackupTask::Select { target: RestoreTarget::Existing, .. })
+    });
     for (cluster, database, _) in plan.restores() {
         let restoring = &mut inventory.clusters.entry(cluster.to_owned()).or_default().restoring;
         // A recorded restore continues without consent, and drops the tables that its backup lacks.

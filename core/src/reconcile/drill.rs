@@ -3,16 +3,16 @@
 //! Each part is an ordinary plan. The user approves the first one, which shows what the drill creates.
 
 use std::cell::{Cell, RefCell};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use db_engine::drivers::driver;
 
 use super::{ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler};
-use crate::backup::scratch;
 use crate::backup::task::BackupResult;
+use crate::backup::{cache, scratch};
 use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
-use crate::stack::{BackupRequest, BackupSpec, Cluster, Stack};
+use crate::stack::{BackupRequest, BackupSpec, Cluster, RequestedOperation, Stack};
 use crate::survey::{self, PlanError, PlanRequest, StackSurvey};
 use crate::world::StepOutput;
 
@@ -28,6 +28,15 @@ pub struct DrillRequest<'a> {
     pub with_plan: bool,
 }
 
+impl DrillRequest<'_> {
+    /// The command line that repeats this drill.
+    fn command(&self) -> String {
+        let at = self.id.iter().map(|id| format!(" --at {id}")).collect::<String>();
+        let with_plan = if self.with_plan { " --with-plan" } else { "" };
+        format!("drill STACK {}{at}{with_plan}", self.backup.name)
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum DrillError {
     #[error(transparent)]
@@ -35,6 +44,9 @@ pub enum DrillError {
     /// Holds the name of a local tier that the cluster uses.
     #[error("a drill needs directories for its copy of the local tier `{0}`")]
     NoDrillPath(String),
+    /// Holds the ID that was requested, if any.
+    #[error("the repository has no backup {}", .0.as_deref().unwrap_or("to restore"))]
+    NoBackup(Option<String>),
 }
 
 impl Reconciler<'_> {
@@ -49,13 +61,24 @@ impl Reconciler<'_> {
         let Some(declared) = stack.clusters.get(&backup.cluster) else {
             return Ok(ReconcileEnd::Refused);
         };
-        let copy = |cluster: &Cluster| {
-            scratch::stack(stack, backup, cluster, drill.id.clone())
-                .map_err(DrillError::NoDrillPath)
-        };
-        let changed = copy(declared)?;
+        scratch::stack(stack, backup, declared, None).map_err(DrillError::NoDrillPath)?;
+        match self.refresh_backups(original, backup).await? {
+            ReconcileEnd::Complete => {}
+            end => return Ok(end),
+        }
         let survey = survey::observe(self.world, stack, |_| ()).await.map_err(PlanError::from)?;
-        let current = copy(&as_running(declared, &survey))?;
+        let mut ids = cache::read(stack, &survey.observed, backup).into_iter().map(|it| it.id);
+        let id = ids.rfind(|id| drill.id.as_ref().is_none_or(|wanted| wanted == id));
+        let id = id.ok_or_else(|| DrillError::NoBackup(drill.id.clone()))?;
+        let copy = |cluster: &Cluster| {
+            let copy = scratch::stack(stack, backup, cluster, Some(id.clone()));
+            let requested = RequestedOperation::Drill(drill.command());
+            copy.map(|it| Stack { requested, ..it }).map_err(DrillError::NoDrillPath)
+        };
+        let (changed, current) = (copy(declared)?, copy(&as_running(declared, &survey))?);
+        let consents = scratch::consents(original.planning.consents, declared, &changed);
+        let planning = PlanRequest { consents: &consents, ..original.planning.clone() };
+        let original = &ReconcileRequest { planning, ..original.clone() };
 
         let (is_approved, restored, started) =
             (Cell::new(false), RefCell::new(None), Cell::new(None));
@@ -107,6 +130,10 @@ impl Reconciler<'_> {
         let (Some((id, seconds)), ReconcileEnd::Complete, ReconcileEnd::Complete) =
             (restored.take(), &end, &removed)
         else {
+            // A restore that finds damage cancels the backup's verification.
+            if is_approved.get() && !self.stop.load(Ordering::Relaxed) {
+                self.refresh_backups(original, backup).await?;
+            }
             return Ok([end, removed]
                 .into_iter()
                 .find(|it| *it != ReconcileEnd::Complete)
@@ -114,9 +141,26 @@ impl Reconciler<'_> {
         };
         on_part("Checking the repository, and recording the result.");
         let request = BackupRequest::Record { backup: backup.name.clone(), id, seconds };
+        let operation = ReconcileOperation::Backup(&request, &drill.command());
+        Ok(parts.reconciler.run(&ReconcileRequest { operation, ..original.clone() }).await?.1)
+    }
+
+    /// Updates the cached list of backups. Like `tsinfra backups`, this shows no plan and needs no approval.
+    async fn refresh_backups(
+        &self,
+        original: &ReconcileRequest<'_>,
+        backup: &BackupSpec,
+    ) -> Result<ReconcileEnd, PlanError> {
+        let on_event = |event: ReconcileEvent<'_>| match event {
+            ReconcileEvent::Planned(plan) if plan.refusals.is_empty() => {}
+            ReconcileEvent::Applied { is_complete: true, .. } => {}
+            event => (self.on_event)(event),
+        };
+        let request = BackupRequest::List(vec![backup.name.clone()]);
         let operation =
             ReconcileOperation::Backup(&request, &format!("drill STACK {}", backup.name));
-        Ok(parts.reconciler.run(&ReconcileRequest { operation, ..original.clone() }).await?.1)
+        let reconciler = Reconciler { approve: &|_| true, on_event: &on_event, ..*self };
+        Ok(reconciler.run(&ReconcileRequest { operation, ..original.clone() }).await?.1)
     }
 }
 

@@ -73,12 +73,21 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
         BackupResult::Deleted { ids } => {
             return paragraph(&format!("Deleted {}.", count(ids.len(), "expired backup")), "");
         }
-        BackupResult::Restored { backup, compared_values, skipped_values, not_restored } => {
+        BackupResult::Restored {
+            backup,
+            compared_values,
+            skipped_values,
+            kept_values,
+            not_restored,
+        } => {
+            let kept =
+                kept_values.map(|it| format!(" The requested time range has {}.", values(it)));
             let text = format!(
-                "Backup {} is from {}. The fingerprints of {} match.",
+                "Backup {} is from {}. The fingerprints of {} match.{}",
                 backup.id,
                 format_time(backup.time),
-                values(*compared_values)
+                values(*compared_values),
+                kept.unwrap_or_default()
             );
             let skipped = format!(
                 "The restore did not compare {}, which changed during the backup or may have expired.",

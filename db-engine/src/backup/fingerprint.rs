@@ -97,6 +97,7 @@ impl StableFingerprint {
 
     /// The number of values that are compared, and the number that are not.
     pub fn counts(&self) -> (u64, u64) {
-        (self.series.values().map(|it| it.count).sum(), self.changed.values().sum())
+        let compared = self.series.values().map(|it| it.count).fold(0, u64::saturating_add);
+        (compared, self.changed.values().copied().fold(0, u64::saturating_add))
     }
 }

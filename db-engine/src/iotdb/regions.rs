@@ -9,7 +9,7 @@ use crate::engine::{MemberState, ResponseError, Topology, TopologyMember};
 use crate::iotdb::queries::{ALL_TTL, REGIONS, VARIABLES, state};
 use crate::iotdb::releases;
 use crate::placement::layout::{MoveRole, RegionKind};
-use crate::replica_map::{Partitions, ReplicaMap, ReportedReplica};
+use crate::placement::replica_map::{Partitions, ReplicaMap, ReportedReplica};
 use crate::rows::Rows;
 use crate::statement::{Answer, ResultTable, Statement};
 

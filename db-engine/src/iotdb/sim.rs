@@ -31,7 +31,7 @@ use regions::Regions;
 use crate::engine::{self, Login, MemberState, Topology};
 use crate::iotdb::compute::READ_ONLY;
 use crate::iotdb::replication::WAL_FILE_SIZE;
-pub use crate::replica_map::Load;
+pub use crate::placement::replica_map::Load;
 use crate::statement::{Answer, Mode, SqlDialect, Statement};
 
 /// The maximum number of rows in a response: the default of `rest_query_default_row_size_limit`.

@@ -8,7 +8,7 @@ use super::dialect::StatusQueries;
 use super::queries::count;
 use crate::engine::{ResponseError, Topology};
 use crate::placement::layout::{MoveRole, RegionKind};
-use crate::replica_map::{ReplicaMap, ReportedReplica};
+use crate::placement::replica_map::{ReplicaMap, ReportedReplica};
 use crate::rows::Rows;
 use crate::statement::Answer;
 

@@ -19,7 +19,7 @@ use super::dialect::KaiwudbDialect;
 use super::dialect::znbase::ZNBASE;
 use crate::cluster::KaiwudbVariant;
 use crate::engine::{MemberState, Topology, host};
-use crate::replica_map::{Load, LoadError};
+use crate::placement::replica_map::{Load, LoadError};
 
 const INITIAL_RANGES: u64 = 57;
 

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::engine::{
     Login, MemberState, ObservedDatabase, ResponseError, Topology, TopologyMember, Voter, host,
 };
-use crate::replica_map::ReplicaMap;
+use crate::placement::replica_map::ReplicaMap;
 use crate::rows::Rows;
 use crate::statement::{Answer, QuerySpec, Statement};
 use crate::tdengine::shows::{

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::engine::{MemberState, ResponseError, Topology, TopologyMember};
 use crate::placement::layout::{MoveRole, RegionKind};
-use crate::replica_map::{ReplicaMap, ReportedReplica};
+use crate::placement::replica_map::{ReplicaMap, ReportedReplica};
 use crate::rows::Rows;
 use crate::statement::{Answer, Statement};
 use crate::tdengine::shows::{DISK_USAGE, VGROUPS};

@@ -3,8 +3,13 @@
 mod iotdb;
 
 use db_engine::backup::fingerprint::{StableFingerprint, Strictness};
-use db_engine::backup::{DatabaseDefinition, Fingerprint, SeriesDigest, TimeRange, ranges};
+use db_engine::backup::{
+    Answers, Backups, DatabaseDefinition, Fingerprint, SeriesDigest, TimeRange, ranges,
+};
+use db_engine::statement::Answer;
 use proptest::prelude::*;
+use proptest::sample::Index;
+use serde_json::Value;
 
 use crate::config::proptest_config;
 
@@ -76,4 +81,33 @@ proptest! {
         }
         prop_assert!(all.last().is_none_or(|it| it.end <= (NOW + 1) * 1000));
     }
+}
+
+/// Damages one text cell of the responses, and reads the definitions. The read may fail, but must not panic.
+pub(crate) fn read_damaged(
+    backups: &dyn Backups,
+    answers: &Answers,
+    (cell, at, inserted): (Index, Index, Option<&str>),
+) {
+    let mut answers = answers.clone();
+    let tables = answers.0.values_mut().filter_map(|answer| match answer {
+        Answer::ResultTable(table) => Some(table.rows.iter_mut().flatten()),
+        _ => None,
+    });
+    let mut cells: Vec<&mut Value> = tables.flatten().filter(|it| it.is_string()).collect();
+    // Long cells hold the statements, which are parsed.
+    cells.sort_by_key(|it| std::cmp::Reverse(it.as_str().map(str::len)));
+    let share = cell.index(cells.len()) + 1;
+    let cell = &mut *cells[at.index(share)];
+    let text: Vec<char> = cell.as_str().unwrap().chars().collect();
+    let (start, end) = text.split_at(at.index(text.len() + 1));
+    let end = inserted.map(|it| it.chars().chain(end.iter().copied()));
+    *cell = Value::String(start.iter().copied().chain(end.into_iter().flatten()).collect());
+    drop(backups.definitions(&answers));
+}
+
+/// Selects a cell and a position, at which the cell is cut off or a token is inserted.
+pub(crate) fn damage() -> impl Strategy<Value = (Index, Index, Option<&'static str>)> {
+    let tokens = vec!["'", "\"", "`", "\\", "(", ")", ",", ";", ".", " ", "温", "e'", "\\u", "-1"];
+    (any::<Index>(), any::<Index>(), prop::option::weighted(0.7, prop::sample::select(tokens)))
 }

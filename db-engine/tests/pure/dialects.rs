@@ -3,7 +3,7 @@
 use db_engine::cluster::{ClusterSpec, DatabaseSpec, EngineKind, KaiwudbVariant, Role};
 use db_engine::drivers::driver;
 use db_engine::engine::{CommandOutput, Engine, MemberState, Request, Topology, UpgradeError};
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use db_engine::simulated::{DatabaseProcess, ProcessKind, Simulated};
 use db_engine::statement::{Answer, Statement};
 

@@ -361,3 +361,13 @@ fn the_export_script_detects_lost_rows() {
     fails("relational", "1\n", &[("n1.0.csv", "a\nb")], "is truncated");
     fails("relational", "", &[], "row count");
 }
+
+proptest::proptest! {
+    #![proptest_config(crate::config::proptest_config(4_000))]
+
+    #[test]
+    fn damaged_definitions_cause_no_panic(damage in crate::backup::damage()) {
+        static ANSWERS: std::sync::LazyLock<Answers> = std::sync::LazyLock::new(|| run(|it| backups().definitions(it).map(|_| it.clone()), catalog).unwrap());
+        crate::backup::read_damaged(backups(), &ANSWERS, damage);
+    }
+}

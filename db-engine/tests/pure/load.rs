@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use db_engine::placement::layout::{Layout, RegionKind};
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use db_engine::statement::Answer;
 
 use crate::sim::{observe_topology, running_sim, start_member};

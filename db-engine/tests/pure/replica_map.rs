@@ -4,7 +4,7 @@ use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use db_engine::iotdb::regions::size;
 use db_engine::placement::layout::MoveRole;
-use db_engine::replica_map::{Load, LoadError};
+use db_engine::placement::replica_map::{Load, LoadError};
 use db_engine::statement::{Answer, ResultTable};
 use serde_json::json;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology, host};
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use db_engine::simulated::{
     DatabaseProcess, ProcessKind, RemovalReaction, Simulated, environment, variable,
 };

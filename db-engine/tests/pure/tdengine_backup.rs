@@ -226,3 +226,13 @@ fn decimal_tables_and_values_that_taosdump_loses_are_exported_as_csv() {
     ];
     assert_eq!(files, expected);
 }
+
+proptest::proptest! {
+    #![proptest_config(crate::config::proptest_config(4_000))]
+
+    #[test]
+    fn damaged_definitions_cause_no_panic(damage in crate::backup::damage()) {
+        static ANSWERS: std::sync::LazyLock<Answers> = std::sync::LazyLock::new(recorded);
+        crate::backup::read_damaged(backups(), &ANSWERS, damage);
+    }
+}

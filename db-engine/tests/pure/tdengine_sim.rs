@@ -6,7 +6,7 @@ mod members;
 mod names;
 mod passwords;
 
-use db_engine::replica_map::LoadError;
+use db_engine::placement::replica_map::LoadError;
 use db_engine::statement::{Answer, ResultTable, Statement};
 use db_engine::tdengine::shows::{self, QuerySpec};
 use db_engine::tdengine::sim::{DnodeProcess, Entrypoint, TdengineBootstrap, TdengineSim};
@@ -179,8 +179,12 @@ fn load_checks_capacity_and_runs_once() {
     let mut sim = running_sim();
     assert_eq!(code(send_sql(&mut sim, "DROP DATABASE r3", NOW)), Some(0));
     assert_eq!(code(send_sql(&mut sim, "DROP DATABASE r1", NOW)), Some(0));
-    let load =
-        |groups| db_engine::replica_map::Load { databases: 2, groups, bytes: 4096, partitions: 1 };
+    let load = |groups| db_engine::placement::replica_map::Load {
+        databases: 2,
+        groups,
+        bytes: 4096,
+        partitions: 1,
+    };
     assert_eq!(
         sim.clone().load(load(65)),
         Err(LoadError::NoCapacity),

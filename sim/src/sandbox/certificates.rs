@@ -6,11 +6,11 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::cluster::SimCluster;
-use tsinfra_core::certificates::{
-    EXPIRY_KEY, SERVER_FILES, expiry, issue as issue_of, renewed_issue, served, stored_expiry,
-};
 use tsinfra_core::desired::members::password;
 use tsinfra_core::k8s::object::{Kind, ObjectKey};
+use tsinfra_core::observed::certificates::{
+    EXPIRY_KEY, SERVER_FILES, expiry, issue as issue_of, renewed_issue, served, stored_expiry,
+};
 use tsinfra_core::observed::{DatabaseScope, SuppliedCertificate};
 
 /// The key in a Secret's data whose value identifies which issuance its certificates belong to.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use db_engine::drivers::driver;
 use db_engine::engine::{DiagnosisStep, Engine, Login, Outage, ResponseError, Topology};
-use db_engine::replica_map::ReplicaMap;
+use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::simulated::{
     DatabaseProcess, Load, LoadError, ProcessKind, Simulated, environment, variable,
 };

@@ -7,9 +7,9 @@ use super::cluster::{SimCluster, SimEvent};
 use super::values::at;
 use super::views::ViewCache;
 use super::{databases, replication};
-use tsinfra_core::certificates;
 use tsinfra_core::inventory::Inventory;
 use tsinfra_core::k8s::object::{Kind, ObjectKey};
+use tsinfra_core::observed::certificates;
 use tsinfra_core::observed::{LiveObject, Observed, ReadScope, WarningEvent};
 use tsinfra_core::world::ReadError;
 

@@ -125,6 +125,17 @@ fn names(backups: &[&BackupSpec]) -> Vec<String> {
     backups.iter().map(|it| it.name.clone()).collect()
 }
 
+/// Returns the refusals or the failed steps that an event reports.
+fn problems(event: &ReconcileEvent<'_>) -> Vec<String> {
+    match event {
+        ReconcileEvent::Planned(plan) => {
+            plan.refusals.iter().map(|it| format!("{}; {}", it.reason, it.help)).collect()
+        }
+        ReconcileEvent::Applied { plan, outcome, .. } => render::outcome::reasons(plan, outcome),
+        _ => Vec::new(),
+    }
+}
+
 pub(crate) fn backup(
     options: &BackupOptions,
     target: &TargetOptions,
@@ -151,22 +162,14 @@ pub(crate) fn list(
     let source = source::stack(&options.stack.stack, target)?;
     let names = names(&select(&source.stack, options.name.as_deref())?);
     let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?;
-    let (request, problems) = (BackupRequest::List(names.clone()), RefCell::new(Vec::new()));
+    let (request, causes) = (BackupRequest::List(names.clone()), RefCell::new(Vec::new()));
     let request = planning::request(
         &source,
         PlanPurpose::Apply,
         &[],
         ReconcileOperation::Backup(&request, "backups STACK"),
     );
-    let on_event = |event: ReconcileEvent<'_>| match event {
-        ReconcileEvent::Planned(plan) => problems
-            .borrow_mut()
-            .extend(plan.refusals.iter().map(|it| format!("{}; {}", it.reason, it.help))),
-        ReconcileEvent::Applied { plan, outcome, .. } => {
-            problems.borrow_mut().extend(render::outcome::reasons(plan, outcome))
-        }
-        _ => {}
-    };
+    let on_event = |event: ReconcileEvent<'_>| causes.borrow_mut().extend(problems(&event));
     let run = RunOptions {
         auto_approve: true,
         json: options.json,
@@ -183,7 +186,7 @@ pub(crate) fn list(
                 ReconcileEnd::Complete => Ok(survey::observe(&world, &source.stack, |_| ()).await?),
                 _ => Err(CommandError::without_help(format!(
                     "cannot list the backups: {}",
-                    problems.borrow().join(". ")
+                    causes.borrow().join(". ")
                 ))),
             }
         })??;
@@ -243,20 +246,33 @@ pub(crate) fn drill(
             false => screen.print(&format!("\nDrill of {}: {part}\n\n", backup.address())),
         };
         let request = DrillRequest { backup, id: id.clone(), with_plan: options.with_plan };
+        let causes = RefCell::new(Vec::new());
         let end = terminal.drive(&world, async |reconciler| {
-            reconciler.drill(&original, &request, &announce).await
+            let on_event = |event: ReconcileEvent<'_>| {
+                causes.borrow_mut().extend(problems(&event));
+                (reconciler.on_event)(event);
+            };
+            Reconciler { on_event: &on_event, ..reconciler }
+                .drill(&original, &request, &announce)
+                .await
         })?;
         let end = end.map_err(|error| match error {
             DrillError::Plan(error) => planning::failure(&source, error),
+            DrillError::NoBackup(_) => CommandError::new(
+                error.to_string(),
+                "`tsinfra backups` lists the backups, and `tsinfra backup` takes one",
+            ),
             DrillError::NoDrillPath(_) => CommandError::new(
                 error.to_string(),
                 format!("set `drill_path` in `[{}]` to a directory on the nodes", backup.address()),
             ),
         })?;
         if end != ReconcileEnd::Complete {
+            let cause = causes.take().into_iter().take(1).map(|it| format!(" The cause: {it}"));
             screen.note(&format!(
-                "The drill of {} has failed, so the backup is not recorded as verified.",
-                backup.address()
+                "The drill of {} has failed, so the backup is not recorded as verified.{}",
+                backup.address(),
+                cause.collect::<String>()
             ));
             return Ok(end.into());
         }

@@ -10,12 +10,13 @@ use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source;
 use crate::cli::options::{ConsentOptions, RunOptions, TargetOptions};
 use crate::cli::output::screen::Screen;
+use crate::cli::select_cluster;
 use crate::cli::terminal::Terminal;
 use crate::plan::PlanPurpose;
 use crate::plan::invocation::quoted;
 use crate::reconcile::ReconcileOperation;
 use crate::stack::{BackupRequest, BackupSpec, DatabaseRestore, Stack};
-use crate::wording::{escape_untrusted, summarize_names};
+use crate::wording::summarize_names;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -97,7 +98,10 @@ pub(crate) fn run(
         ));
     }
     let source = source::stack(&options.stack, target)?;
-    let cluster = options.cluster.trim_start_matches("cluster.").to_owned();
+    let cluster =
+        select_cluster::cluster(&source.stack, Some(&options.cluster), "after the stack file")?
+            .name
+            .clone();
     let backup = find_backup(&source.stack, &cluster, options.backup.as_deref())?;
     let (database, id) = (options.database.clone(), options.at.clone().filter(|it| it != "latest"));
     let flags = [
@@ -132,14 +136,6 @@ fn find_backup<'a>(
     cluster: &str,
     name: Option<&str>,
 ) -> Result<&'a BackupSpec, CommandError> {
-    if !stack.clusters.contains_key(cluster) {
-        let names: Vec<&str> = stack.clusters.keys().map(String::as_str).collect();
-        let message = format!("the stack has no cluster `{}`", escape_untrusted(cluster));
-        return Err(CommandError::new(
-            message,
-            format!("the stack declares {}", summarize_names(&names)),
-        ));
-    }
     let all = select(stack, name)?;
     let own: Vec<&BackupSpec> =
         all.iter().copied().filter(|it| name.is_some() || it.cluster == cluster).collect();

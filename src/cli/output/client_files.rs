@@ -5,10 +5,10 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-use crate::certificates::{CA_FILE, CLIENT_FILES};
 use crate::cli::exit::CommandError;
 use crate::k8s::object::ObjectKey;
 use crate::live::LiveWorld;
+use crate::observed::certificates::{CA_FILE, CLIENT_FILES};
 use crate::wording::with_causes;
 
 /// Writes the CA certificate, and for mutual TLS the root user's certificate and key, to a directory, readable only by their owner.

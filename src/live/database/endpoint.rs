@@ -20,10 +20,10 @@ use super::login::LoginCandidates;
 use super::query_error::{MEMBER_TIMEOUT, QueryError};
 use super::transport::Transport;
 use super::{DatabaseQuery, Session};
-use crate::certificates::CLIENT_FILES;
 use crate::live::client::request::ApiClient;
 use crate::live::client::scripted::{ScriptedResponse, server};
 use crate::observed::DatabaseScope;
+use crate::observed::certificates::CLIENT_FILES;
 
 const SETTING: &str = "server.time_until_store_dead";
 

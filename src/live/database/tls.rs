@@ -17,9 +17,9 @@ use serde_json::Value;
 
 use super::secret::{decode_key, read};
 use super::stream::MemberTls;
-use crate::certificates::CLIENT_FILES;
 use crate::live::client::request::ApiClient;
 use crate::observed::DatabaseScope;
+use crate::observed::certificates::CLIENT_FILES;
 
 impl MemberTls {
     /// Loads the TLS configuration from a database cluster's Secret. Returns `None` if the cluster does not use mutual TLS.

@@ -3,12 +3,12 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::certificates::strip_keys;
 use crate::k8s::kinds::KindInfo;
 use crate::k8s::object::{Kind, Labels, ObjectKey};
 use crate::live::client::errors::{ApiError, TransportError};
 use crate::live::client::request::{ApiClient, list_path, percent_encode, request_attributes};
 use crate::live::read::item::{ListItem, ManagedFields, ManagersCache};
+use crate::observed::certificates::strip_keys;
 use crate::observed::{ListRequest, LiveObject};
 use crate::world::ReadError;
 

@@ -8,7 +8,6 @@ use futures_util::future::join_all;
 use jiff::Timestamp;
 use tokio::sync::Semaphore;
 
-use crate::certificates;
 use crate::inventory::Inventory;
 use crate::k8s::object::{Kind, Labels, ObjectKey, of_kind, with_prefix};
 use crate::live::client::errors::ApiError;
@@ -18,6 +17,7 @@ use crate::live::read::diagnostics::DiagnosticsCache;
 use crate::live::read::listing::{list, list_all_pages, list_by_selector, live_object};
 use crate::live::read::reads::{self, ReadRequest};
 use crate::live::read::watch::{Watches, list_query};
+use crate::observed::certificates;
 use crate::observed::replication::metrics_port;
 use crate::observed::{ListRequest, LiveObject, Objects, Observed, ReadScope};
 use crate::world::ReadError;

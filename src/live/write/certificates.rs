@@ -17,9 +17,11 @@ use rcgen::{
 };
 use serde_json::{Map, Value};
 
-use crate::certificates::{ANNOTATION_SERVER_ONLY, EXPIRY_KEY, SERVER_FILES, expiry, issue, names};
 use crate::k8s::object::{Kind, ObjectKey, annotation};
 use crate::live::client::request::{ApiClient, request_attributes};
+use crate::observed::certificates::{
+    ANNOTATION_SERVER_ONLY, EXPIRY_KEY, SERVER_FILES, expiry, issue, names,
+};
 use crate::world::ReadError;
 
 const CA_NAME: &str = "tsinfra";

@@ -3,13 +3,13 @@
 use kube::core::Status;
 use serde_json::Value;
 
-use crate::certificates::strip_keys;
 use crate::k8s::object::Kind;
 use crate::live::client::errors::ApiError;
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::write::requests::{
     WriteMode, apply, conflicts, create, is_uid_mismatch, is_unknown_field,
 };
+use crate::observed::certificates::strip_keys;
 use crate::world::{DryRunRequest, DryRunResult, NOT_SERVED, Permission, Preview, ReadError};
 
 /// The API server's message when it refuses a dry run because an admission webhook has side effects

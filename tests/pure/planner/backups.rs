@@ -13,7 +13,9 @@ use tsinfra::lock::StackLock;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::Action;
 use tsinfra::reconcile::drill::DrillRequest;
-use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler};
+use tsinfra::reconcile::{
+    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler,
+};
 use tsinfra::sandbox::{Load, SimCluster};
 use tsinfra::stack::{BackupRequest, RequestedOperation};
 
@@ -97,7 +99,14 @@ fn drill(world: &Sandbox, stack: &Stack, with_plan: bool) -> (ReconcileEnd, Vec<
         _ => {}
     };
     let (stop, lock_timeout) = (&AtomicBool::new(false), Duration::ZERO);
-    let reconciler = Reconciler { world, holder: "the test", lock_timeout, stop, approve: &|_| true, on_event: &on_event };
+    let reconciler = Reconciler {
+        world,
+        holder: "the test",
+        lock_timeout,
+        stop,
+        approve: &|_| true,
+        on_event: &on_event,
+    };
     let original = ReconcileRequest {
         planning: PlanRequest { stack, digest: "", purpose: PlanPurpose::Apply, consents: &[] },
         operation: ReconcileOperation::Converge(&all),
@@ -120,7 +129,7 @@ fn disturb_upload(world: &Sandbox, stack: &Stack, change: impl FnOnce(&mut SimCl
     let (plan, mut change) = (backup_plan(world, stack), Some(change));
     let outcome = run_until(world, &plan, |event| {
         if task(&plan, event) == "upload" && matches!(event.kind, StepEventKind::Waiting { .. }) {
-            change.take().map(|it| world.modify_cluster(it));
+            change.take().into_iter().for_each(|it| world.modify_cluster(it));
         }
         false
     });
@@ -152,7 +161,8 @@ fn lock_is_held_for_the_cut_but_not_for_the_upload() {
     let stack = stack(&with_backup(CSI, ""));
     let world = running(&stack);
     back_up(&world, &stack);
-    let lease = || world.snapshot().get(&StackLock::key("tsdb", "plant")).cloned().unwrap()["spec"].take();
+    let lease =
+        || world.snapshot().get(&StackLock::key("tsdb", "plant")).cloned().unwrap()["spec"].take();
     let (plan, before, reports) = (backup_plan(&world, &stack), lease(), Cell::new(0));
     let outcome = run_until(&world, &plan, |event| {
         if task(&plan, event) == "upload" && matches!(event.kind, StepEventKind::Waiting { .. }) {
@@ -170,7 +180,8 @@ fn deleted_member_or_killed_job_fails_the_backup_and_leaves_nothing() {
     let stack = stack(&with_backup(CSI, ""));
     let base = running(&stack).snapshot();
     let world = Sandbox::from_snapshot(base.clone());
-    let why = disturb_upload(&world, &stack, |it| it.delete(&"Pod/tsdb/history-data-0".parse().unwrap()));
+    let why =
+        disturb_upload(&world, &stack, |it| it.delete(&"Pod/tsdb/history-data-0".parse().unwrap()));
     assert!(why.contains("the pod of member history-data-0 was deleted"), "{why}");
     assert_no_workers(&world);
     let world = Sandbox::from_snapshot(base);
@@ -178,7 +189,10 @@ fn deleted_member_or_killed_job_fails_the_backup_and_leaves_nothing() {
         let pod = cluster.keys_of(Kind::Pod).into_iter().find(|it| it.name.starts_with("restic-"));
         cluster.crash(&pod.unwrap(), Duration::ZERO);
     });
-    assert!(why.contains("has ended with code 137") || why.contains("or its pod was deleted"), "{why}");
+    assert!(
+        why.contains("has ended with code 137") || why.contains("or its pod was deleted"),
+        "{why}"
+    );
     assert_no_workers(&world);
     assert!(listed(&world).is_empty());
     back_up(&world, &stack);
@@ -194,7 +208,8 @@ fn jobs_run_beside_their_members_and_end_without_heartbeats() {
     rest(&world, 100);
     let cluster = world.snapshot();
     let node = |prefix: &str| {
-        let mut pods = cluster.of_kind(Kind::Pod).filter(|(_, it)| it["status"]["phase"] == "Running");
+        let mut pods =
+            cluster.of_kind(Kind::Pod).filter(|(_, it)| it["status"]["phase"] == "Running");
         pods.find(|(key, _)| key.name.starts_with(prefix)).unwrap().1["spec"]["nodeName"].clone()
     };
     for member in ["history-data-0", "history-data-1", "history-data-2"] {
@@ -207,14 +222,19 @@ fn jobs_run_beside_their_members_and_end_without_heartbeats() {
 
 #[test]
 fn destroy_leaves_the_repository_and_its_claim() {
-    let stack = stack(&with_backup(CSI, "").replace("\"s3:https://s3.example/b\"", "{ claim = \"backups\" }"));
+    let stack = stack(
+        &with_backup(CSI, "").replace("\"s3:https://s3.example/b\"", "{ claim = \"backups\" }"),
+    );
     let world = running(&stack);
     back_up(&world, &stack);
     let before = world.snapshot().backups.repositories.clone();
     destroy_all(&world, &stack);
     let cluster = world.snapshot();
     assert_eq!(cluster.backups.repositories, before);
-    assert_eq!(cluster.keys_of(Kind::PersistentVolumeClaim), ["PersistentVolumeClaim/tsdb/backups".parse().unwrap()]);
+    assert_eq!(
+        cluster.keys_of(Kind::PersistentVolumeClaim),
+        ["PersistentVolumeClaim/tsdb/backups".parse().unwrap()]
+    );
     assert_eq!(cluster.keys_of(Kind::ConfigMap), []);
 }
 
@@ -223,11 +243,14 @@ fn renamed_cluster_keeps_its_backups() {
     let text = with_backup(CSI, "keep = { last = 1 }");
     let world = running(&stack(&text));
     let first = back_up(&world, &stack(&text));
-    let renamed = text.replace("cluster.history", "cluster.past").replace("\"history\"", "\"past\"");
-    let renamed = stack(&format!("{renamed}[[moved]]\nfrom = \"cluster.history\"\nto = \"cluster.past\"\n"));
+    let renamed =
+        text.replace("cluster.history", "cluster.past").replace("\"history\"", "\"past\"");
+    let renamed =
+        stack(&format!("{renamed}[[moved]]\nfrom = \"cluster.history\"\nto = \"cluster.past\"\n"));
     complete(&world, &plan(&world, &renamed));
     let plan = backup_plan(&world, &renamed);
-    let expires = |task: &BackupTask| matches!(task, BackupTask::Expire { ids, .. } if ids.contains(&first));
+    let expires =
+        |task: &BackupTask| matches!(task, BackupTask::Expire { ids, .. } if ids.contains(&first));
     assert!(plan.backup_actions().any(|(_, it)| expires(&it.task)), "{plan:#?}");
     complete(&world, &plan);
     assert_eq!(drill(&world, &renamed, false).0, ReconcileEnd::Complete);

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
-use tsinfra::certificates;
+use tsinfra::observed::certificates;
 use tsinfra::plan::rule::Rule;
 use tsinfra::plan::step::{Action, Risk};
 

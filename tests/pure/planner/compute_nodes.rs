@@ -1,7 +1,7 @@
 //! Tests compute-only DataNodes. They start as ReadOnly, and any region that lands on one is migrated away.
 
 use db_engine::engine::{Topology, host};
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use db_engine::statement::{Answer, Statement};
 use tsinfra::plan::step::Step;
 

@@ -1,6 +1,6 @@
 //! The options of TDengine databases, and IoTDB databases with their TTL, from the stack file to the simulated database.
 
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use db_engine::statement::{Answer, Statement};
 use db_engine::tdengine::options::OPTIONS;
 use tsinfra::plan::rule::Rule;

@@ -7,7 +7,7 @@ mod on_call;
 
 use std::collections::BTreeSet;
 
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use db_engine::statement::Statement;
 use serde_json::json;
 use tsinfra::desired::members;

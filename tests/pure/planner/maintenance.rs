@@ -3,7 +3,7 @@
 mod shutdown;
 mod vacate;
 
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use tsinfra::plan::rule::Rule;
 use tsinfra::survey::maintenance;
 

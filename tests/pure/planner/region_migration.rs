@@ -1,7 +1,7 @@
 //! With `scale_out = "migrate"`, regions move to new DataNodes, and failed migrations are retried.
 
 use db_engine::database_change::DatabaseCondition;
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use db_engine::statement::Statement;
 use proptest::prelude::*;
 use tsinfra::plan::rule::Rule;

@@ -1,7 +1,7 @@
 //! Plans for releases that cannot work, that lack a feature, or that are newer than the release table.
 
 use db_engine::drivers::driver;
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use tsinfra::plan::rule::Rule;
 
 use super::*;

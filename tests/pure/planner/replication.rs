@@ -1,7 +1,7 @@
 //! Replication lag, stalls and gaps in a simulated IoTDB under continuous writes. No step may lose a row.
 
 use db_engine::iotdb::sim::IotdbSim;
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use serde_json::json;
 use tsinfra::apply::StepOutcome;
 use tsinfra::apply::event::StepEventKind;

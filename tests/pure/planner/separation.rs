@@ -4,7 +4,7 @@ mod property;
 
 use db_engine::database_change::DatabaseCondition;
 use db_engine::engine::host;
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use tsinfra::k8s::object::LABEL_ZONE;
 use tsinfra::observed::{Observed, ReadScope, ReplicaMapView};
 use tsinfra::plan::rule::Rule;

@@ -4,7 +4,7 @@ mod decision;
 mod repair;
 
 use db_engine::engine::host;
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use tsinfra::advice::tolerance::FailureTolerance;
 use tsinfra::advice::tolerance::deployment::Deployment;
 use tsinfra::advice::tolerance::outage::AssumedOutage;

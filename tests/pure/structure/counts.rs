@@ -94,6 +94,12 @@ const OTHER_HYPHENS: &[(&str, &str)] = &[
     ("core/src/render/sections/steps", "{first}-{last}"),
     ("core/src/stack/syntax/cluster", "split_once('-')"),
     ("sim/src/rehearsal/fix", "{}-{number}"),
+    // The IDs of backups and of commands in pods, and the directories of a drill.
+    ("core/src/backup/catalog", "{}-{}"),
+    ("src/live/exec/detached", "{}-{}"),
+    ("core/src/backup/scratch", "{path}/{name}-{}"),
+    ("core/src/backup/scratch", "{directory}-{at}"),
+    ("core/src/backup/scratch", "{}-{{index}}"),
 ];
 
 /// Finds code that splits text at a hyphen, or joins values with one. The sandbox is exempt because it simulates Kubernetes, which derives

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::drivers::driver;
 use db_engine::engine::{EngineTerms, MemberState, Topology, host};
 use db_engine::placement::layout::RegionKind;
-use db_engine::replica_map::ReplicaMap;
+use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::replication::{Gauges, LinkState, links};
 
 use crate::k8s::object::{Kind, LABEL_SERVES, LABEL_STACK, LABEL_ZONE, ObjectKey};

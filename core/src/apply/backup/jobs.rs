@@ -306,7 +306,15 @@ pub(super) async fn command(
     worker: &Worker,
     command: &WorkerCommand,
 ) -> Result<String, StepOutcome> {
-    let output = try_command(run, worker, command).await?;
+    stdout(run, (worker, command), try_command(run, worker, command).await?).await
+}
+
+/// Returns the output of a command, or explains its failure.
+pub(super) async fn stdout(
+    run: TaskRun<'_>,
+    (worker, command): (&Worker, &WorkerCommand),
+    output: CommandOutput,
+) -> Result<String, StepOutcome> {
     if output.exit_code == 0 {
         return Ok(output.stdout);
     }

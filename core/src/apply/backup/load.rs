@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use db_engine::backup::{DatabaseDefinition, Definition, Definitions, RestoreStage};
+use db_engine::cluster::version_numbers;
 use sha2::{Digest as _, Sha256};
 
 use super::session::{RestoreProgress, TaskRun, failed, out_of_order};
@@ -53,10 +54,9 @@ pub(super) async fn select(
         )));
     }
     let snapshot = catalog.manifest(&backup.id).ok_or_else(out_of_order)?.to_owned();
-    let manifest = BackupManifest::decode(
-        &repository::command(run, "reading the manifest", WorkerCommand::Read { snapshot }).await?,
-    )
-    .map_err(failed)?;
+    let read = WorkerCommand::Read { snapshot };
+    let text = repository::read(run, ("reading the manifest", &backup), read).await?;
+    let manifest = BackupManifest::decode(&text).map_err(failed)?;
     // Without a mark, a database of this name is not the work of an interrupted restore. A new cluster has no other databases.
     let target = if target == RestoreTarget::Resumed && started.is_none() && part.is_some() {
         RestoreTarget::New
@@ -89,6 +89,14 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
             "backup {id} is from {}, but the cluster runs {}",
             manifest.engine.title(),
             engine.title()
+        )));
+    }
+    let (topology, _) = run.watch("checking the members", databases::observe(run)).await?;
+    let series = |version: &str| Vec::from_iter(version_numbers(version).into_iter().take(2));
+    if !topology.version.is_empty() && series(&topology.version) < series(&manifest.version) {
+        return Err(failed(format!(
+            "backup {id} is from version {}, which version {} may be unable to read. Restore it into the same version or a newer one",
+            manifest.version, topology.version
         )));
     }
     let Some(part) = part else { return Ok(()) };
@@ -167,7 +175,8 @@ pub(super) async fn run(run: TaskRun<'_>) -> Result<(), StepOutcome> {
             snapshot: files.snapshot.clone(),
             directory: unit.directory.clone(),
         };
-        repository::command(run, &format!("downloading {what}"), download).await?;
+        repository::read(run, (&format!("downloading {what}"), &restore.manifest.backup), download)
+            .await?;
         databases::operate(
             run,
             &format!("loading {what}"),

@@ -7,9 +7,11 @@ use futures_util::future::try_join_all;
 use super::jobs;
 use super::session::{TaskRun, failed, out_of_order};
 use crate::apply::outcome::StepOutcome;
-use crate::backup::catalog::{BackupSummary, Catalog, ResticSnapshot, SnapshotKind, Verification};
+use crate::backup::catalog::{
+    BackupSummary, Catalog, FOUND, ResticSnapshot, SnapshotKind, Verification,
+};
 use crate::backup::task::BackupResult;
-use crate::backup::worker::{NO_REPOSITORY, WorkerCommand};
+use crate::backup::worker::{NO_REPOSITORY, WorkerCommand, is_damage};
 use crate::backup::{cache, restic, retention};
 use crate::inventory::Inventory;
 use crate::observed::{LiveObject, ReadScope};
@@ -17,6 +19,9 @@ use crate::stack::{RestoreSource, Retention};
 
 /// The most snapshots that one command deletes. Its arguments are part of a URL.
 const FORGET_MAX: usize = 50;
+
+/// `{}` in Base64. It is the document of a snapshot whose tags are the record.
+const EMPTY_DOCUMENT: &str = "e30=";
 
 /// Runs a command in the first Job, and returns its output.
 pub(super) async fn command(
@@ -134,9 +139,30 @@ pub(super) async fn record(
         verified: Some(Verification { time: run.now(), restore_seconds }),
         ..backup
     };
-    // The tags are the record. The document is `{}`.
-    write(run, backup.tags(SnapshotKind::Drill), "e30=".to_owned()).await?;
+    write(run, backup.tags(SnapshotKind::Drill), EMPTY_DOCUMENT.to_owned()).await?;
     Ok(BackupResult::Verified { backup })
+}
+
+/// Cancels the verification of a backup that a restore has found damaged. The store may be read-only, so a failure is ignored.
+pub(super) async fn record_damage(run: TaskRun<'_>, backup: &BackupSummary) {
+    if backup.verified.is_some() {
+        let tags = [backup.tags(SnapshotKind::Damage), vec![format!("{FOUND}={}", run.now())]];
+        let _ = write(run, tags.concat(), EMPTY_DOCUMENT.to_owned()).await;
+    }
+}
+
+/// Runs a command that reads a part of `backup`, and returns its output.
+pub(super) async fn read(
+    run: TaskRun<'_>,
+    (what, backup): (&str, &BackupSummary),
+    command: WorkerCommand,
+) -> Result<String, StepOutcome> {
+    let worker = jobs::first(run)?;
+    let output = run.watch(what, jobs::try_command(run, &worker, &command)).await?;
+    if is_damage(&output) {
+        record_damage(run, backup).await;
+    }
+    jobs::stdout(run, (&worker, &command), output).await
 }
 
 /// Copies the backups of `[backup.NAME]` from the session's catalog to the ConfigMap that plans read.

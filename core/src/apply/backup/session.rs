@@ -30,13 +30,13 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// How soon a long request ends after Ctrl-C.
 const STOP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long restic may report errors without making progress, or a Job may not respond. By itself, restic retries for 15 minutes.
+/// How long restic may report errors without making progress, or a Job may not respond. restic alone would retry for 15 minutes.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The open sessions of an apply, by cluster.
 pub(in crate::apply) struct Sessions<'a> {
     pub(super) lock_request: &'a LockRequest,
-    open: RefCell<BTreeMap<String, (BackupAction, Rc<Session>)>>,
+    open: RefCell<BTreeMap<String, (BackupAction, Rc<BackupSession>)>>,
 }
 
 impl<'a> Sessions<'a> {
@@ -44,7 +44,7 @@ impl<'a> Sessions<'a> {
         Self { lock_request, open: RefCell::default() }
     }
 
-    pub(super) fn get(&self, action: &BackupAction) -> Rc<Session> {
+    pub(super) fn get(&self, action: &BackupAction) -> Rc<BackupSession> {
         let mut open = self.open.borrow_mut();
         let new = || (action.clone(), Rc::default());
         Rc::clone(&open.entry(action.database.cluster.clone()).or_insert_with(new).1)
@@ -54,13 +54,13 @@ impl<'a> Sessions<'a> {
         self.open.borrow_mut().remove(&action.database.cluster);
     }
 
-    pub(super) fn take_all(&self) -> Vec<(BackupAction, Rc<Session>)> {
+    pub(super) fn take_all(&self) -> Vec<(BackupAction, Rc<BackupSession>)> {
         self.open.take().into_values().collect()
     }
 }
 
 #[derive(Default)]
-pub(super) struct Session {
+pub(super) struct BackupSession {
     pub(super) workers: RefCell<Vec<Worker>>,
     /// `None` until the repository has been opened.
     pub(super) catalog: RefCell<Option<Catalog>>,
@@ -111,7 +111,7 @@ pub(super) struct TaskRun<'a> {
     pub(super) context: &'a StepContext<'a>,
     pub(super) request: &'a LockRequest,
     pub(super) action: &'a BackupAction,
-    pub(super) session: &'a Session,
+    pub(super) session: &'a BackupSession,
     /// The stack lock, while this process holds it.
     pub(super) lock: Option<&'a LockGuard<'a>>,
     pub(super) report: &'a dyn Fn(StepEventKind),

@@ -28,6 +28,9 @@ pub(super) async fn run(run: TaskRun<'_>) -> Result<BackupResult, StepOutcome> {
     let Comparison { mismatches, compared_values, skipped_values } =
         compare(run, &restore, &live).await?;
     if !mismatches.is_empty() {
+        if restore.target != RestoreTarget::Existing {
+            repository::record_damage(run, &restore.manifest.backup).await;
+        }
         // The next run loads every unit again, from the same backup.
         repository::command(run, "recording the progress", WorkerCommand::Unmark).await?;
         repository::command(
@@ -44,9 +47,10 @@ pub(super) async fn run(run: TaskRun<'_>) -> Result<BackupResult, StepOutcome> {
             restore.manifest.backup.id
         )));
     }
-    if let Some(part) = &restore.part {
+    let mut kept_values = None;
+    if let Some(part) = restore.part.as_ref().filter(|it| it.from.or(it.to).is_some()) {
         for (_, database) in restore.databases() {
-            trim(run, &member, &database, part).await?;
+            kept_values = Some(trim(run, &member, &database, part).await?);
         }
     }
     load::define(run, &member, &mut restore, RestoreStage::Last, live).await?;
@@ -55,6 +59,7 @@ pub(super) async fn run(run: TaskRun<'_>) -> Result<BackupResult, StepOutcome> {
         backup: manifest.backup,
         compared_values,
         skipped_values,
+        kept_values,
         not_restored,
     })
 }
@@ -115,16 +120,14 @@ async fn compare(
     Ok(all)
 }
 
-/// Deletes the restored rows outside the requested time range, and checks that they are gone.
+/// Deletes the restored rows outside the requested time range, and checks that they are gone. Returns the number of values
+/// that remain.
 async fn trim(
     run: TaskRun<'_>,
     member: &MemberHandle,
     database: &DatabaseDefinition,
     part: &DatabaseRestore,
-) -> Result<(), StepOutcome> {
-    if part.from.is_none() && part.to.is_none() {
-        return Ok(());
-    }
+) -> Result<u64, StepOutcome> {
     let ticks = |seconds: i64| seconds.saturating_mul(database.ticks_per_second);
     let (from, to) = (part.from.map_or(i64::MIN, ticks), part.to.map_or(i64::MAX, ticks));
     let outside = async || {
@@ -154,5 +157,8 @@ async fn trim(
             )));
         }
     }
-    Ok(())
+    let bounds = run.watch("reading the time range", databases::time_bounds(run, database)).await?;
+    let Some(range) = bounds else { return Ok(0) };
+    let kept = run.watch("reading the time range", databases::fingerprint(run, database, range));
+    Ok(kept.await?.values().map(|it| it.count).sum())
 }

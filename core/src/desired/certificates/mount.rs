@@ -3,12 +3,12 @@
 use db_engine::drivers::driver;
 use serde_json::{Value, json};
 
-use crate::certificates::served::{
-    ANNOTATION_EXPIRY, ANNOTATION_EXTRA_NAMES, ANNOTATION_FINGERPRINT, ANNOTATION_SECRET,
-};
-use crate::certificates::{FILES, SERVER_FILES};
 use crate::k8s::object::{ANNOTATION_CERTIFICATES, Kind, ObjectKey, annotation};
 use crate::observed::Observed;
+use crate::observed::certificates::served::{
+    ANNOTATION_EXPIRY, ANNOTATION_EXTRA_NAMES, ANNOTATION_FINGERPRINT, ANNOTATION_SECRET,
+};
+use crate::observed::certificates::{FILES, SERVER_FILES};
 use crate::stack::{Cluster, Stack};
 
 /// True if members and tsinfra authenticate each other with certificates. Otherwise members only serve TLS to clients.

@@ -4,7 +4,7 @@ use db_engine::drivers::driver;
 
 use crate::stack::diagnostics::{StackError, quoted};
 use crate::stack::findings::ErrorLog;
-use crate::stack::model::{Cluster, Stack, is_within};
+use crate::stack::model::{Cluster, Stack, Tier, TierKind, is_within};
 use crate::stack::names;
 use crate::stack::nearest::nearest;
 
@@ -29,6 +29,13 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
                 error.help("choose a directory inside `paths`, or add the directory to `paths`"),
             );
         }
+        if let Some(volume) = backup.drill_path.as_ref().and_then(|it| volume_around(stack, it)) {
+            let error =
+                StackError::new(format!("`drill_path` is inside the volume {}", quoted(&volume)));
+            let error =
+                error.label(findings.value_span(&path("drill_path")), "holds a member's data");
+            findings.report_conflict(error.help("choose a directory that no storage tier uses"));
+        }
         if !findings.is_valid(&path("cluster")) || !findings.is_reachable(&["cluster"]) {
             continue;
         }
@@ -47,8 +54,34 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
         check_cluster(cluster, &path("cluster"), findings);
     }
     for cluster in stack.clusters.values().filter(|it| it.restore.is_some()) {
-        check_cluster(cluster, &["cluster", &cluster.name, "restore"], findings);
+        let path = ["cluster", &cluster.name, "restore"];
+        check_cluster(cluster, &path, findings);
+        let made_by = cluster.restore.as_ref().and_then(|it| it.made_by.as_ref());
+        let source = made_by.and_then(|it| stack.clusters.get(&stack.backups.get(&it.1)?.cluster));
+        let has_engine = |it: &Cluster| findings.is_valid(&["cluster", &it.name, "engine"]);
+        if let Some(source) =
+            source.filter(|it| it.engine != cluster.engine && has_engine(it) && has_engine(cluster))
+        {
+            let (from, to) = (source.engine.title(), cluster.engine.title());
+            let error = StackError::new(format!("{to} cannot restore a backup of {from}"));
+            let error = error.label(findings.value_span(&path), "a different engine");
+            findings.report_conflict(
+                error.help("use the engine of the cluster that the backup is from"),
+            );
+        }
     }
+}
+
+/// Returns the directory of a local volume that contains `path`.
+fn volume_around(stack: &Stack, path: &str) -> Option<String> {
+    let directories = |tier: &Tier| match &tier.kind {
+        TierKind::Local(volumes) => volumes.iter().map(|it| it.path.clone()).collect(),
+        TierKind::LocalOnNodes { path, per_node, .. } => {
+            (0..*per_node).map(|index| path.replace("{index}", &index.to_string())).collect()
+        }
+        TierKind::Csi { .. } | TierKind::CsiClass { .. } => Vec::new(),
+    };
+    stack.storage.values().flat_map(directories).find(|it| is_within(it, path))
 }
 
 fn check_cluster(cluster: &Cluster, path: &[&str], findings: &mut ErrorLog) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::cluster::{IMAGE_HELP, image, read_secret};
 use super::storage;
+use crate::stack::addresses::ResourceAddress;
 use crate::stack::findings::ErrorLog;
 use crate::stack::language::backup as language;
 use crate::stack::model::Stack;
@@ -23,10 +24,19 @@ pub(super) fn read(name: String, value: &Value<'_>, findings: &mut ErrorLog) -> 
     };
     let cluster = table.require("cluster", "`cluster = \"history\"`", findings);
     let cluster = cluster.and_then(|it| it.text(findings)).unwrap_or_default();
-    cluster.trim_start_matches("cluster.").clone_into(&mut backup.cluster);
+    backup.cluster = match cluster.parse() {
+        Ok(ResourceAddress::Cluster(name)) => name,
+        _ => cluster,
+    };
     backup.repository = read_repository(&table, findings);
     if let Some(value) = table.get("keep", findings) {
         backup.keep = read_retention(&value, findings);
+        if backup.keep == Retention::default()
+            && findings.is_valid(&["backup", &backup.name, "keep"])
+        {
+            let help = "set a rule such as `last = 7`, or remove `keep` to keep every backup";
+            value.report_invalid("`keep` keeps no backup", "no rule above 0", help, findings);
+        }
     }
     backup.max_age_seconds = table.get("max_age", findings).and_then(|it| it.seconds(findings));
     let before = table.get("before_risky_steps", findings).and_then(|it| it.boolean(findings));
@@ -56,7 +66,12 @@ fn read_repository(table: &TomlTable<'_>, findings: &mut ErrorLog) -> Repository
         // The other errors quote the value.
         Some(value) if value.is_text() && value.text(findings).is_some_and(|it| has_login(&it)) => {
             let help = "remove the user and the password from the URL, and add them to the Secret";
-            value.report_invalid("the repository's URL contains credentials", "invalid value", help, findings);
+            value.report_invalid(
+                "the repository's URL contains credentials",
+                "invalid value",
+                help,
+                findings,
+            );
         }
         Some(value) if value.is_text() => {
             let text = value.validated_text("repository", location, LOCATION_HELP, findings);

@@ -5,7 +5,7 @@ use crate::backup::RestoreStage::BeforeRows;
 use crate::backup::{Answers, Definition, DefinitionPart, Definitions, QueryResult};
 use crate::statement::Statement;
 
-/// The administrator, who exists in every cluster.
+/// The administrator account, which exists in every cluster.
 const ADMINISTRATOR: &str = "root";
 
 pub(super) fn add_definitions(answers: &Answers, all: &mut Definitions) -> QueryResult<()> {

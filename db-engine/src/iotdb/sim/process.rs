@@ -6,8 +6,8 @@ use super::{IotdbBootstrap, IotdbSim, MemberKind, Ports, RootPassword, StartPara
 use crate::engine::Topology;
 use crate::iotdb::compute::{READ_ONLY, STATUS_VARIABLE};
 use crate::iotdb::replication::WAL_MODE;
+use crate::placement::replica_map::{Load, LoadError, ReplicaMap};
 use crate::process::{DatabaseProcess, ProcessKind, RemovalReaction, Simulation};
-use crate::replica_map::{Load, LoadError, ReplicaMap};
 use crate::statement::{Answer, Statement};
 use crate::topology::strip_port;
 

@@ -13,7 +13,7 @@ use crate::iotdb::regions::{self, UNITS};
 use crate::placement::evacuate::evacuate;
 use crate::placement::fill::PlacementGoal;
 use crate::placement::layout::{Group, Layout, LayoutMember, MoveRole, RegionKind, Replica};
-use crate::replica_map::{Load, LoadError, ReplicaMap};
+use crate::placement::replica_map::{Load, LoadError, ReplicaMap};
 
 /// The number of series slots with data in each region.
 const SERIES_SLOTS: u64 = 6;

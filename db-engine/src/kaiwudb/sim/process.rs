@@ -5,8 +5,8 @@ use super::{JOIN_MS, KaiwudbSim};
 use crate::cluster::KaiwudbVariant;
 use crate::engine::Topology;
 use crate::kaiwudb::compute::LOCALITY;
+use crate::placement::replica_map::{Load, LoadError};
 use crate::process::{DatabaseProcess, Simulation};
-use crate::replica_map::{Load, LoadError};
 use crate::statement::{Answer, Statement};
 
 impl KaiwudbSim {

@@ -6,7 +6,7 @@ use super::TdengineSim;
 use super::cluster::{KEEP_DAYS, TdengineDatabase, WalOptions};
 use super::hosts::Host;
 use super::vgroups::{SimulatedVnode, Vgroup, VnodeStage};
-use crate::replica_map::{Load, LoadError};
+use crate::placement::replica_map::{Load, LoadError};
 
 /// A simulated time so far in the future that every running dnode has sent a heartbeat by then.
 const LATER_MS: u64 = u64::MAX / 2;
@@ -18,19 +18,25 @@ impl TdengineSim {
     /// # Errors
     /// [`LoadError`] if the cluster is not bootstrapped, is already loaded or lacks capacity.
     pub fn load(&mut self, load: Load) -> Result<(), LoadError> {
-        self.add_databases(load, |index| format!("load{index}"))
+        self.add_databases(load, &[3, 1], |index| format!("load{index}"))
     }
 
-    /// Adds a database with two empty vgroups, which is the default of `CREATE DATABASE`.
-    pub(crate) fn restore_database(&mut self, name: &str) -> Result<(), String> {
-        let empty = Load { databases: 1, groups: 2, bytes: 0, partitions: 0 };
-        match self.add_databases(empty, |_| name.to_owned()) {
+    /// Adds a database with empty vgroups and one replica.
+    pub(crate) fn restore_database(&mut self, name: &str, groups: u32) -> Result<(), String> {
+        let empty = Load { databases: 1, groups: groups.max(1), bytes: 0, partitions: 0 };
+        match self.add_databases(empty, &[1], |_| name.to_owned()) {
             Ok(()) | Err(LoadError::HasData) => Ok(()),
             Err(LoadError::Absent | LoadError::NoCapacity) => Err("Out of dnodes".to_owned()),
         }
     }
 
-    fn add_databases(&mut self, load: Load, name: impl Fn(u32) -> String) -> Result<(), LoadError> {
+    /// Uses the first number in `replicas` for which the dnodes have capacity.
+    fn add_databases(
+        &mut self,
+        load: Load,
+        replicas: &[u32],
+        name: impl Fn(u32) -> String,
+    ) -> Result<(), LoadError> {
         let seed = self.hosts.get(&self.bootstrap.seed).and_then(Host::identity);
         let Some(cluster) = seed.and_then(|home| self.clusters.get_mut(home.cluster)) else {
             return Err(LoadError::Absent);
@@ -42,7 +48,7 @@ impl TdengineSim {
             let placed = cluster.place_vgroups((load.groups, replicas), LATER_MS).ok()?;
             Some((replicas, placed))
         };
-        let found = [3, 1].into_iter().find_map(placed).filter(|_| load.databases > 0);
+        let found = replicas.iter().copied().find_map(placed).filter(|_| load.databases > 0);
         let (replicas, placed) = found.ok_or(LoadError::NoCapacity)?;
         let created_ms = cluster.bootstrapped_ms;
         let databases = (0..load.databases).map(|it| {

@@ -2,8 +2,8 @@
 
 use super::{DnodeProcess as Dnode, Entrypoint, TdengineBootstrap, TdengineSim};
 use crate::engine::{StopDelay, Topology};
+use crate::placement::replica_map::{Load, LoadError};
 use crate::process::{DatabaseProcess, Simulation};
-use crate::replica_map::{Load, LoadError};
 use crate::statement::{Answer, Statement};
 use crate::tdengine::globals;
 use crate::tdengine::settings::env_name;

@@ -12,7 +12,7 @@ use db_engine::backup::{
 use db_engine::engine::Topology;
 use db_engine::iotdb::{Iotdb, rest};
 use db_engine::placement::layout::{MoveRole, RegionKind};
-use db_engine::replica_map::{ReplicaMap, ReportedReplica};
+use db_engine::placement::replica_map::{ReplicaMap, ReportedReplica};
 use db_engine::statement::{SqlDialect, Statement};
 use serde_json::Value;
 
@@ -175,4 +175,14 @@ fn sealed_files_are_exported_and_then_ordered_for_load() {
     );
     assert!(!is_consumed);
     fs::remove_dir_all(&root).unwrap();
+}
+
+proptest::proptest! {
+    #![proptest_config(crate::config::proptest_config(4_000))]
+
+    #[test]
+    fn damaged_definitions_cause_no_panic(damage in crate::backup::damage()) {
+        static ANSWERS: std::sync::LazyLock<Answers> = std::sync::LazyLock::new(|| read(|it| Iotdb.definitions(it).map(|_| it.clone())));
+        crate::backup::read_damaged(&Iotdb, &ANSWERS, damage);
+    }
 }

@@ -2,7 +2,7 @@
 
 use db_engine::database_change::{DatabaseChange, DatabaseCondition};
 use db_engine::engine::TopologyMember;
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use db_engine::topology::GroupSizes;
 
 use super::*;

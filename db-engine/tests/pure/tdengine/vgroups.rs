@@ -4,7 +4,7 @@ use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use db_engine::engine::ResponseError;
 use db_engine::placement::layout::MoveRole;
-use db_engine::replica_map::ReplicaMap;
+use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::statement::Answer;
 
 use super::moments::{STEADY, answers, td, topology_at};

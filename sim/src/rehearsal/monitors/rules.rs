@@ -21,6 +21,7 @@ use crate::rehearsal::monitors::queries::{
     step_id_fragment, text,
 };
 use crate::sandbox::SimCluster;
+use tsinfra_core::backup::job::LABEL_BACKUP;
 use tsinfra_core::inventory::Inventory;
 use tsinfra_core::k8s::object::{
     ANNOTATION_ONLINE_REVISIONS, ANNOTATION_PENDING_RESTART, Kind, LABEL_CLUSTER, LABEL_DOMAIN,
@@ -381,7 +382,10 @@ impl SafetyMonitor {
         }
         // A claim's deletion has no precondition; the data on its volume is retained either way.
         let world = if is_removed { actor.last_observed.unwrap_or(cluster) } else { cluster };
-        let user = world.of_kind(Kind::Pod).find(|(_, pod)| {
+        // The pod of a backup Job ends with its member's pod, and holds no data of its own.
+        let mut pods =
+            world.of_kind(Kind::Pod).filter(|(_, pod)| label(pod, LABEL_BACKUP).is_empty());
+        let user = pods.find(|(_, pod)| {
             let volumes = at(pod, "/spec/volumes").and_then(Value::as_array);
             volumes
                 .into_iter()

@@ -74,7 +74,7 @@ pub(super) fn serve(
         }
         DataRequest::Definitions(_) | DataRequest::Worker(..) => {
             let names = &listed(topology) | &stored.into_iter().flat_map(|it| it.keys()).collect();
-            let databases = names.into_iter().map(|name| definition(name)).collect();
+            let databases = names.into_iter().map(|name| definition(name, topology)).collect();
             DataResponse::Definitions(Definitions { databases, ..Definitions::default() })
         }
     })
@@ -117,14 +117,16 @@ fn derive(
     Ok(all)
 }
 
-fn definition(name: &str) -> DatabaseDefinition {
+/// The text of the only definition is the number of region groups.
+fn definition(name: &str, topology: &Topology) -> DatabaseDefinition {
+    let groups = topology.databases.get(name).map_or(0, |it| it.groups).to_string();
     let time_column = Some("time".to_owned());
     DatabaseDefinition {
         name: name.to_owned(),
         ticks_per_second: TICKS_PER_SECOND,
         retention_seconds: None,
         tables: vec![TableShape { name: "sensors".to_owned(), time_column, columns: Vec::new() }],
-        definitions: vec![Definition::new("database", RestoreStage::BeforeRows, "")],
+        definitions: vec![Definition::new("database", RestoreStage::BeforeRows, groups)],
     }
 }
 
@@ -180,12 +182,12 @@ fn operate(
             let files: Vec<_> = units.iter().map(export).collect();
             backups.staging.entry(staging).or_default().files.extend(files);
         }
-        DataOperation::Define { database, .. } if !database.is_empty() => {
-            sim.restore_database(database)?;
-            // The simulator never lists a built-in database.
-            if database == DEFAULT_DATABASE {
-                backups.rows.entry(key.to_owned()).or_default().entry(database.to_owned()).or_default();
-            }
+        DataOperation::Define { database, definitions: [definition] } if !database.is_empty() => {
+            let groups = definition.statement("", "").text.parse().unwrap_or_default();
+            sim.restore_database(database, groups)?;
+            // Without this entry, the empty regions of the new database would count as loaded.
+            let rows = backups.rows.entry(key.to_owned()).or_default();
+            rows.entry(database.to_owned()).or_default();
             cluster.revision += 1;
         }
         DataOperation::Import(unit, target) => {

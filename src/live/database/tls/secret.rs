@@ -13,13 +13,13 @@ use rustls::{Error, InconsistentKeys};
 use serde_json::Value;
 use webpki::{EndEntityCert, KeyUsage};
 
-use crate::certificates::served::fingerprint;
-use crate::certificates::{CA_FILE, SERVER_FILES};
 use crate::k8s::object::ObjectKey;
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::client::trust::KubeconfigVerifier;
 use crate::live::database::secret::decode_key;
 use crate::observed::SuppliedCertificate;
+use crate::observed::certificates::served::fingerprint;
+use crate::observed::certificates::{CA_FILE, SERVER_FILES};
 use crate::world::ReadError;
 
 /// The public parts of a Secret. Errors are worded to follow the Secret's name, as in "has no key".

@@ -21,12 +21,12 @@ use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, Signa
 use tokio_rustls::TlsConnector;
 
 use super::secret::{ServerSecret, dns_name, system_verifier, validity};
-use crate::certificates::served::{ServedCertificate, fingerprint};
 use crate::live::client::request::ApiClient;
 use crate::live::client::trust::KubeconfigVerifier;
 use crate::live::database::secret;
 use crate::live::database::stream::ByteStream;
 use crate::observed::DatabaseScope;
+use crate::observed::certificates::served::{ServedCertificate, fingerprint};
 use crate::wording::with_causes;
 
 /// The host name of a port-forward. Every generated certificate includes it.

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use super::secret::{ServerSecret, inspect};
 use super::server::MemberVerifier;
 use super::url::routes;
-use crate::certificates::served::{ServedCertificate, fingerprint};
 use crate::live::database::transport::Transport;
+use crate::observed::certificates::served::{ServedCertificate, fingerprint};
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
 

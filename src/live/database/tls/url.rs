@@ -10,11 +10,11 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::server::MemberVerifier;
-use crate::certificates::served::ServedCertificate;
 use crate::live::client::request::ApiClient;
 use crate::live::database::stream::ByteStream;
 use crate::live::database::transport::Transport;
 use crate::observed::DatabaseScope;
+use crate::observed::certificates::served::ServedCertificate;
 
 /// How many connections are opened to find a member with TLS. With one such member of three, all fail in 0.2% of the queries.
 const MIXED_ATTEMPTS: usize = 16;

@@ -8,9 +8,12 @@ fn clean_drill(world: &Sandbox, stack: &Stack, with_plan: bool) -> (ReconcileEnd
     let result = drill(world, stack, with_plan);
     let after = world.snapshot();
     let keys = before.objects.keys().chain(after.objects.keys());
-    let changed = keys.filter(|key| before.get(key) != after.get(key) && !key.name.ends_with(".backup.nightly"));
+    let changed = keys
+        .filter(|key| before.get(key) != after.get(key) && !key.name.ends_with(".backup.nightly"));
     assert_eq!(Vec::from_iter(changed.map(ToString::to_string)), [""; 0], "{:?}", result.0);
-    let filled = |cluster: &SimCluster| serde_json::to_value(&*cluster.directories).unwrap()["filled"].take();
+    let filled = |cluster: &SimCluster| {
+        serde_json::to_value(&*cluster.directories).unwrap()["filled"].take()
+    };
     assert_eq!(filled(&after), filled(&before));
     assert_eq!(Vec::from_iter(after.databases.keys()), ["tsdb/history"]);
     assert!(before.backups.rows.iter().all(|(key, rows)| after.backups.rows[key] == *rows));
@@ -64,9 +67,20 @@ fn pending_upgrade_and_scale_out_run_on_the_copy() {
     for with_plan in [false, true] {
         let (end, plans) = clean_drill(&world, &changed, with_plan);
         assert_eq!(end, ReconcileEnd::Complete);
-        let shown: Vec<String> = plans.iter().map(|it| render::plan::plan(it, Default::default())).collect();
-        assert!(shown[0].contains("3 DataNodes") && shown[0].contains("iotdb:2.0.5"), "{}", shown[0]);
-        assert_eq!(plans.iter().map(|it| it.impact().restarts).sum::<usize>(), if with_plan { 6 } else { 0 });
+        let shown: Vec<String> = plans
+            .iter()
+            .filter(|it| it.stack != changed.name)
+            .map(|it| render::plan::plan(it, Default::default()))
+            .collect();
+        assert!(
+            shown[0].contains("3 DataNodes") && shown[0].contains("iotdb:2.0.5"),
+            "{}",
+            shown[0]
+        );
+        assert_eq!(
+            plans.iter().map(|it| it.impact().restarts).sum::<usize>(),
+            if with_plan { 6 } else { 0 }
+        );
     }
 }
 

@@ -32,13 +32,26 @@ fn has_copy(world: &Sandbox) -> bool {
 
 /// Interrupts a plan while it loads the files.
 fn interrupt_load(world: &Sandbox, plan: &Plan) {
-    let is_loading = |it: &StepEvent| task(plan, it) == "load" && matches!(&it.kind, StepEventKind::Waiting { why, .. } if why[0].contains("part 2"));
+    let is_loading = |it: &StepEvent| {
+        task(plan, it) == "load"
+            && matches!(&it.kind, StepEventKind::Waiting { why, .. } if why[0].contains("part 2"))
+    };
     assert!(!run_until(world, plan, is_loading).is_complete(plan));
 }
 
 /// Plans the restore of `load1` into a cluster, under the name `target`.
-pub(super) fn database_plan(world: &Sandbox, stack: &Stack, (cluster, target): (&str, &str), consents: &[String]) -> Plan {
-    let part = DatabaseRestore { database: "load1".to_owned(), target: target.to_owned(), from: None, to: None };
+pub(super) fn database_plan(
+    world: &Sandbox,
+    stack: &Stack,
+    (cluster, target): (&str, &str),
+    consents: &[String],
+) -> Plan {
+    let part = DatabaseRestore {
+        database: "load1".to_owned(),
+        target: target.to_owned(),
+        from: None,
+        to: None,
+    };
     let source = Box::new(stack.backups["nightly"].source(&stack.name, None));
     let request = BackupRequest::Restore { cluster: cluster.to_owned(), source, part };
     plan_for(world, &requested(stack, request), PlanPurpose::Apply, consents)
@@ -49,9 +62,11 @@ fn clients_wait_for_the_verification_at_every_interruption() {
     let (base, stack) = destroyed();
     let first = plan(&base, &stack);
     for last in 0.. {
-        let (world, mut events, mut is_verified) = (Sandbox::from_snapshot(base.snapshot()), 0, false);
+        let (world, mut events, mut is_verified) =
+            (Sandbox::from_snapshot(base.snapshot()), 0, false);
         let outcome = run_until(&world, &first, |event| {
-            is_verified |= task(&first, event) == "verify" && matches!(event.kind, StepEventKind::Done { .. });
+            is_verified |=
+                task(&first, event) == "verify" && matches!(event.kind, StepEventKind::Done { .. });
             assert!(is_verified || !is_open(&world), "{event:?}");
             events += 1;
             events > last
@@ -72,7 +87,11 @@ fn interrupted_restore_continues_with_the_same_backup() {
     let (source, world) = (stack(&text), running(&stack(&text)));
     let first = back_up(&world, &source);
     let restore = "restore = { repository = \"s3:https://s3.example/b\", secret = \"login\" }";
-    let other = stack(&with_restore(CSI, restore).replace("\"plant\"", "\"other\"").replace("\"tsdb\"", "\"other\""));
+    let other = stack(
+        &with_restore(CSI, restore)
+            .replace("\"plant\"", "\"other\"")
+            .replace("\"tsdb\"", "\"other\""),
+    );
     interrupt_load(&world, &plan(&world, &other));
     assert_ne!(back_up(&world, &source), first);
     let resumed = plan(&world, &other);
@@ -87,7 +106,8 @@ fn interrupted_restore_continues_with_the_same_backup() {
 #[test]
 fn restore_accepts_another_name_size_and_tier() {
     let (world, _) = destroyed();
-    let text = with_restore(&with_backup(LOCAL, ""), RESTORE).replace("cluster.history", "cluster.past");
+    let text =
+        with_restore(&with_backup(LOCAL, ""), RESTORE).replace("cluster.history", "cluster.past");
     let text = text.replace("\"history\"", "\"past\"").replace("nodes     = 3", "nodes = 2");
     let stack = stack(&text.replace("schema_replication = 3", "schema_replication = 2"));
     apply_all(&world, &stack);
@@ -100,11 +120,24 @@ fn restore_accepts_another_name_size_and_tier() {
 #[test]
 fn partial_plans_admit_no_clients_before_the_restore() {
     let (base, stack) = destroyed();
-    for target in ["cluster.history", "cluster.history.pool.config", "cluster.history.pool.data", "Service/tsdb/history", "storage.cloud"] {
+    for target in [
+        "cluster.history",
+        "cluster.history.pool.config",
+        "cluster.history.pool.data",
+        "Service/tsdb/history",
+        "storage.cloud",
+    ] {
         for is_excluded in [false, true] {
-            let (world, mut selection) = (Sandbox::from_snapshot(base.snapshot()), Selection::default());
-            if is_excluded { &mut selection.excludes } else { &mut selection.targets }.push(target.parse().unwrap());
-            let request = PlanRequest { stack: &stack, digest: "", purpose: PlanPurpose::Apply, consents: &[] };
+            let (world, mut selection) =
+                (Sandbox::from_snapshot(base.snapshot()), Selection::default());
+            if is_excluded { &mut selection.excludes } else { &mut selection.targets }
+                .push(target.parse().unwrap());
+            let request = PlanRequest {
+                stack: &stack,
+                digest: "",
+                purpose: PlanPurpose::Apply,
+                consents: &[],
+            };
             let partial = block_on(survey::plan_selection(&world, &request, &selection)).unwrap();
             if partial.refusals.is_empty() {
                 complete(&world, &partial);
@@ -135,14 +168,20 @@ fn fingerprint_mismatch_names_the_series_and_admits_no_clients() {
     let (world, stack) = destroyed();
     let alter = |by: i64| {
         world.modify_cluster(|cluster| {
-            let snapshots = cluster.backups.repositories.values_mut().flat_map(|it| it.snapshots.values_mut());
+            let snapshots =
+                cluster.backups.repositories.values_mut().flat_map(|it| it.snapshots.values_mut());
             let all = snapshots.flat_map(|it| it.files.values_mut()).flatten();
             all.filter(|it| it.0 == "sensor3").for_each(|it| it.1.value += by);
         });
     };
     alter(1);
     let why = failure(&world, &plan(&world, &stack));
-    assert!(why.contains("in load1 from 2025-") && why.contains("sensor3 has") && why.contains("they differ"), "{why}");
+    assert!(
+        why.contains("in load1 from 2025-")
+            && why.contains("sensor3 has")
+            && why.contains("they differ"),
+        "{why}"
+    );
     assert!(!is_open(&world));
     assert_no_workers(&world);
     alter(-1);
@@ -153,9 +192,29 @@ fn fingerprint_mismatch_names_the_series_and_admits_no_clients() {
 #[test]
 fn declared_databases_follow_the_restore() {
     let (world, _) = destroyed();
-    let declared = "\n[cluster.history.database.load1]\nttl = \"30d\"\n[cluster.history.database.fresh]\n";
-    let stack = stack(&with_restore(&with_backup(&format!("{CSI}{declared}"), ""), RESTORE));
-    apply_all(&world, &stack);
+    let declaring = |keys: &str| {
+        let declared = format!(
+            "[cluster.history.database.load1]
+{keys}
+[cluster.history.database.fresh]
+"
+        );
+        stack(&with_restore(
+            &with_backup(
+                &format!(
+                    "{CSI}
+{declared}"
+                ),
+                "",
+            ),
+            RESTORE,
+        ))
+    };
+    let shorter = declaring("ttl = \"30d\"");
+    apply_all(&world, &shorter);
+    // The TTL would delete restored rows.
+    assert_eq!(plan(&world, &shorter).refusals[0].consents, ["cluster.history.database.load1"]);
+    let stack = declaring("");
     assert!(!apply_all(&world, &stack).is_empty() && has_copy(&world));
     assert_settled(&world, &stack);
 }

@@ -23,7 +23,11 @@ fn risky_plans_show_the_last_verified_backup() {
     let world = running(&stack(&text));
     let assert_noted = |words: &str| {
         for plan in risky_plans(&world, &text) {
-            assert!(has_note(&plan, words) && plan.backup_actions().count() == 0, "{:#?}", plan.notes);
+            assert!(
+                has_note(&plan, words) && plan.backup_actions().count() == 0,
+                "{:#?}",
+                plan.notes
+            );
         }
     };
     assert_noted("backup.nightly has no backup of cluster.history");
@@ -31,7 +35,9 @@ fn risky_plans_show_the_last_verified_backup() {
     assert_noted("no backup of cluster.history in backup.nightly is verified");
     drill(&world, &stack(&text), false);
     rest(&world, 3 * 86_400);
-    assert_noted(&format!("The last verified backup of cluster.history is {id}. Its age is 3 days."));
+    assert_noted(&format!(
+        "The last verified backup of cluster.history is {id}. Its age is 3 days."
+    ));
 }
 
 #[test]
@@ -40,7 +46,10 @@ fn harmless_plans_take_no_backup() {
     let world = running(&stack(&text));
     for (from, to) in [("nodes     = 3", "nodes = 4"), ("8Gi", "9Gi"), ("20Gi", "30Gi")] {
         let plan = plan(&world, &stack(&text.replace(from, to)));
-        assert!(!plan.is_empty() && plan.backup_actions().count() == 0 && !has_note(&plan, "backup"), "{to}");
+        assert!(
+            !plan.is_empty() && plan.backup_actions().count() == 0 && !has_note(&plan, "backup"),
+            "{to}"
+        );
     }
 }
 
@@ -69,9 +78,14 @@ fn backup_precedes_every_change_of_a_risky_plan() {
 #[test]
 fn partial_plan_includes_the_backup() {
     let text = with_backup(CSI, "before_risky_steps = true");
-    let (world, smaller) = (running(&stack(&text)), stack(&text.replace("nodes     = 3", "nodes = 2")));
-    let selection = Selection { targets: vec!["cluster.history.pool.data".parse().unwrap()], excludes: Vec::new() };
-    let request = PlanRequest { stack: &smaller, digest: "", purpose: PlanPurpose::Apply, consents: &[] };
+    let (world, smaller) =
+        (running(&stack(&text)), stack(&text.replace("nodes     = 3", "nodes = 2")));
+    let selection = Selection {
+        targets: vec!["cluster.history.pool.data".parse().unwrap()],
+        excludes: Vec::new(),
+    };
+    let request =
+        PlanRequest { stack: &smaller, digest: "", purpose: PlanPurpose::Apply, consents: &[] };
     complete(&world, &block_on(survey::plan_selection(&world, &request, &selection)).unwrap());
     assert_eq!(listed(&world).len(), 1);
     assert!(plan(&world, &smaller).is_empty());
@@ -81,10 +95,15 @@ fn partial_plan_includes_the_backup() {
 fn unhealthy_cluster_needs_consent() {
     let stack = stack(&with_backup(CSI, "before_risky_steps = true"));
     let world = running(&stack);
-    world.modify_cluster(|it| it.crash(&"Pod/tsdb/history-data-1".parse().unwrap(), Duration::from_secs(3600)));
+    world.modify_cluster(|it| {
+        it.crash(&"Pod/tsdb/history-data-1".parse().unwrap(), Duration::from_secs(3600))
+    });
     rest(&world, 120);
     let refusal = destroy_plan(&world, &stack).refusals.remove(0);
-    assert_eq!((refusal.rule, &refusal.consents[..]), (Rule::Backup, &["backup.nightly".to_owned()][..]));
+    assert_eq!(
+        (refusal.rule, &refusal.consents[..]),
+        (Rule::Backup, &["backup.nightly".to_owned()][..])
+    );
     complete(&world, &plan_for(&world, &stack, PlanPurpose::Destroy, &refusal.consents));
     assert!(listed(&world).is_empty());
 }
@@ -96,7 +115,11 @@ fn interrupted_destroy_needs_consent() {
     let world = running(&stack);
     let first = destroy_plan(&world, &stack);
     let is_claim = |key: &ObjectKey| key.kind == Kind::PersistentVolumeClaim;
-    run_until(&world, &first, |it| matches!(&first.steps[&it.step].action, Action::Delete { object, .. } if is_claim(object)));
+    run_until(
+        &world,
+        &first,
+        |it| matches!(&first.steps[&it.step].action, Action::Delete { object, .. } if is_claim(object)),
+    );
     let consents = destroy_plan(&world, &stack).refusals.remove(0).consents;
     complete(&world, &plan_for(&world, &stack, PlanPurpose::Destroy, &consents));
     assert_eq!(listed(&world).len(), 1);

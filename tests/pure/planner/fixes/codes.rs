@@ -1,6 +1,6 @@
 //! One scenario for each refusal code. The `match` is exhaustive, so a new code needs its scenario.
 
-use db_engine::replica_map::Load;
+use db_engine::placement::replica_map::Load;
 use serde_json::json;
 use tsinfra::permissions::missing;
 use tsinfra::survey::{maintenance, requested};

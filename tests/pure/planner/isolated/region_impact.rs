@@ -1,7 +1,7 @@
 //! Tests the region impact that a plan reports, for clusters of up to 10,000 members.
 
 use db_engine::placement::layout::{MoveRole, RegionKind as Holds};
-use db_engine::replica_map::{Partitions, ReplicaMap, ReportedReplica};
+use db_engine::placement::replica_map::{Partitions, ReplicaMap, ReportedReplica};
 use tsinfra::observed::DatabaseView;
 use tsinfra::plan::rule::Rule;
 use tsinfra::rehearsal::forecast::{self, RehearsalRequest};

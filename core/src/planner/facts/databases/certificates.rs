@@ -1,9 +1,9 @@
 //! The certificates that a cluster's running members use.
 
-use crate::certificates::served::ServedCertificate;
 use crate::desired::certificates::mount;
 use crate::k8s::object::{LABEL_CLUSTER, ObjectKey};
 use crate::observed::LiveObject;
+use crate::observed::certificates::served::ServedCertificate;
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
 

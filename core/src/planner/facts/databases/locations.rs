@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::VolumeContent;
 use db_engine::engine::host;
+use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::placement::separation_loss::FailureDomain;
-use db_engine::replica_map::ReplicaMap;
 
 use crate::desired::{DesiredCluster, DesiredPool, storage};
 use crate::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_ZONE, ObjectKey};

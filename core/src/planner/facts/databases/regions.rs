@@ -17,7 +17,7 @@ use db_engine::engine::{MemberState, TopologyMember, host};
 use db_engine::placement::evacuate::{self, EvacuationError};
 use db_engine::placement::fill::{self, PlacementGoal};
 use db_engine::placement::layout::{Layout, LayoutMember, MoveRole};
-use db_engine::replica_map::ReplicaMap;
+use db_engine::placement::replica_map::ReplicaMap;
 
 use crate::desired::{Desired, DesiredCluster, DesiredPool, members};
 use crate::k8s::object::{Kind, ObjectKey};

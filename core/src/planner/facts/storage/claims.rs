@@ -8,8 +8,8 @@ use crate::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_TIER, ObjectKey};
 use crate::observed::{LiveObject, Observed};
 use crate::plan::actions::volume::{held_claim_uid, is_held};
 use crate::planner::input::PlanInput;
-use crate::stack::Reclaim;
 use crate::stack::quantity::Quantity;
+use crate::stack::{Reclaim, RequestedOperation};
 
 pub fn for_pool<'a>(
     input: &PlanInput<'a>,
@@ -68,14 +68,23 @@ fn reclaim_policy(input: &PlanInput<'_>, claim: &LiveObject) -> Reclaim {
     }
 }
 
+/// True if a PVC or a volume belongs to a local tier of the stack.
+pub fn is_local(input: &PlanInput<'_>, object: &LiveObject) -> bool {
+    let tier = object.label(LABEL_TIER).and_then(|tier| input.stack.storage.get(tier));
+    tier.is_some_and(|tier| tier.is_local())
+}
+
 pub fn deletion_effect<'a>(input: &PlanInput<'a>, claim: &LiveObject) -> DeletionEffect<'a> {
-    if reclaim_policy(input, claim) == Reclaim::Retain {
+    // A drill's provisioned volumes hold only a copy, so they are deleted whatever their reclaim policy.
+    let is_scratch =
+        matches!(input.stack.requested, RequestedOperation::Drill(_)) && !is_local(input, claim);
+    if reclaim_policy(input, claim) == Reclaim::Retain && !is_scratch {
         return DeletionEffect::Kept(KeepReason::TierRetains);
     }
     match volume_of(input, claim) {
         Some((key, volume)) if volume.as_volume().claim_uid() == Some(claim.uid()) => {
             let retains = volume.as_volume().reclaim_policy() == Some("Retain");
-            if retains && !is_held(&volume.value, claim.uid()) {
+            if retains && !is_scratch && !is_held(&volume.value, claim.uid()) {
                 return DeletionEffect::Kept(KeepReason::VolumeRetains);
             }
             DeletionEffect::Purged(key, volume)

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::certificates;
 use crate::desired::certificates as desired;
 use crate::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use crate::k8s::views::StatefulSetView;
+use crate::observed::certificates;
 use crate::plan::ChangeOperation;
 use crate::plan::rule::Rule;
 use crate::planner::facts::databases::certificates::is_down_after_expiry;

@@ -1,9 +1,9 @@
 //! Rules for TLS between clients and members: unusable Secrets, the effect on clients, and settings that only appear to enable TLS.
 
-use crate::certificates::served::ServedCertificate;
 use crate::desired::certificates::{self, mount};
 use crate::k8s::object::ObjectKey;
 use crate::k8s::views::PodView;
+use crate::observed::certificates::served::ServedCertificate;
 use crate::plan::rule::Rule;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;

@@ -3,7 +3,6 @@
 use db_engine::cluster::VolumeContent;
 use serde_json::Value;
 
-use crate::certificates::served::ANNOTATION_EXTRA_NAMES;
 use crate::desired::certificates::extra_names;
 use crate::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, ANNOTATION_NAMES, ANNOTATION_POD_PATCH, ANNOTATION_RENEWED,
@@ -11,6 +10,7 @@ use crate::k8s::object::{
     tier_address_annotation,
 };
 use crate::observed::LiveObject;
+use crate::observed::certificates::served::ANNOTATION_EXTRA_NAMES;
 use crate::plan::FieldChange;
 use crate::stack::Stack;
 use crate::wording::count;

@@ -14,7 +14,7 @@ use crate::plan::step::{Risk, StepId};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::input::PlanInput;
-use crate::stack::BackupSpec;
+use crate::stack::{BackupSpec, RequestedOperation};
 use crate::wording::{count, summarize_names};
 
 /// Returns the pods of the members that store data, or why they cannot all be used now.
@@ -102,7 +102,10 @@ pub fn steps(
         "write the manifest",
         "a backup exists only with its manifest",
     );
-    expire(input, plan, backup, &mut chain);
+    // Only `tsinfra backup` deletes backups. Before a risky step, the older ones are the most valuable.
+    if matches!(input.stack.requested, RequestedOperation::Backup { .. }) {
+        expire(input, plan, backup, &mut chain);
+    }
     if !suspect.is_empty() {
         let names: Vec<&str> = suspect.iter().map(String::as_str).collect();
         plan.findings.note(format!(

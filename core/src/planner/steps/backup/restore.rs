@@ -100,7 +100,10 @@ fn check(
     let engine = engine.ok_or_else(|| {
         RefusalDraft::new("the cluster's engine or its `connect.url` rules out a restore", help)
     })?;
+    let can_rename = engine.check_rename(&part.database, "copy").is_ok();
+    let beside = if can_rename { "add `--as NAME` to restore beside it" } else { help };
     if part.database != *target {
+        let help = if can_rename { "choose a different name for --as" } else { help };
         engine.check_rename(&part.database, target).map_err(|why| RefusalDraft::new(why, help))?;
     }
     let members = running_members(input, cluster)
@@ -130,11 +133,11 @@ fn check(
         (false, true) => Ok((loader, RestoreTarget::Resumed)),
         (false, false) if !is_whole => Err(RefusalDraft::new(
             format!("{exists}, and a time range needs a database of its own"),
-            "add `--as NAME`",
+            beside,
         )),
         (false, false) => {
             let help = format!(
-                "add `--as NAME` to restore beside it. To overwrite its rows with those of the backup, confirm with --consent {consent}"
+                "{beside}. To overwrite its rows with those of the backup, confirm with --consent {consent}"
             );
             Err(RefusalDraft::new(exists, help).with_consents([consent]))
         }
@@ -165,7 +168,8 @@ fn steps(
         }
         (None, _) => "the newest backup".to_owned(),
     };
-    let select = BackupTask::Select { source: source.clone(), part: part.cloned(), target };
+    let select =
+        BackupTask::Select { source: Box::new(source.clone()), part: part.cloned(), target };
     chain.then(
         plan,
         select,

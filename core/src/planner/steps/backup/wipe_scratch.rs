@@ -1,4 +1,4 @@
-//! Deletes the volumes that remain after the temporary stack of a drill was destroyed, whatever their reclaim policy.
+//! Wipes and deletes the local volumes that remain after the temporary stack of a drill was destroyed.
 //!
 //! Each plan advances every volume by one stage, because the Job that wipes a directory needs the released volume.
 
@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 use crate::desired::preparation;
 use crate::k8s::object::{Kind, LABEL_TIER, ObjectKey};
 use crate::observed::LiveObject;
-use crate::plan::step::{Action, Expect, Risk, Step, StepName};
+use crate::plan::step::{Expect, Risk, Step};
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::storage::helper_job::HelperJob;
 use crate::planner::steps::storage::prepare_volume::directory_job;
 use crate::planner::steps::teardown::remove::{delete, deletion};
-use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 use crate::stack::RequestedOperation;
 
 const BECAUSE: &str = "the drill has ended";
@@ -22,44 +22,20 @@ const BECAUSE: &str = "the drill has ended";
 /// Returns the Jobs, or `None` if the stack has objects that an ordinary destroy must delete first.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Option<BTreeSet<ObjectKey>> {
     let owned = |kind: Kind| ownership::owned(input).filter(move |(key, _)| key.kind == kind);
-    let has_volumes =
-        owned(Kind::PersistentVolumeClaim).chain(owned(Kind::PersistentVolume)).next().is_some();
+    let local = |kind: Kind| owned(kind).filter(|(_, live)| claims::is_local(input, live));
     let has_pods = owned(Kind::StatefulSet).next().is_some();
-    if !matches!(input.stack.requested, RequestedOperation::Drill(_)) || has_pods || !has_volumes {
+    if !matches!(input.stack.requested, RequestedOperation::Drill(_)) || has_pods {
         return None;
     }
-    owned(Kind::PersistentVolumeClaim).for_each(|claim| delete_claim(input, plan, claim));
-    let unbound = owned(Kind::PersistentVolume).filter(|(_, live)| {
+    for (key, claim) in local(Kind::PersistentVolumeClaim) {
+        let step = deletion(plan, (key, claim), BECAUSE, BTreeSet::new());
+        plan.add_step(delete_id(key), Step { risk: Risk::Deletes, ..step });
+    }
+    let unbound = local(Kind::PersistentVolume).filter(|(_, live)| {
         live.claim_ref().is_none_or(|it| !input.observed.objects.contains_key(&it))
     });
     let jobs = unbound.filter_map(|volume| delete_volume(input, plan, volume)).collect();
     (plan.steps.all().next().is_some()).then_some(jobs)
-}
-
-/// Deletes a PVC. The driver of a CSI volume deletes the data, once the volume's policy is `Delete`.
-fn delete_claim(
-    input: &PlanInput<'_>,
-    plan: &mut PlanDraft,
-    (key, claim): (&ObjectKey, &LiveObject),
-) {
-    let volume = claim
-        .as_claim()
-        .volume_name()
-        .map(|it| ObjectKey::cluster_scoped(Kind::PersistentVolume, it));
-    let volume = volume.and_then(|key| Some((input.observed.objects.get(&key)?, key)));
-    let provisioned = volume.filter(|(live, _)| live.as_volume().local_path().is_none());
-    let after = provisioned.map(|(live, volume)| {
-        let (uid, claim, policy) =
-            (live.uid().to_owned(), claim.uid().to_owned(), "Delete".to_owned());
-        let title = format!("set the reclaim policy of {volume} to Delete");
-        let action = Action::SetReclaim { volume: volume.clone(), uid, claim, policy };
-        plan.add_step(
-            StepName::Update(&volume),
-            Step::immediate(action, title, BECAUSE, BTreeSet::new(), API_TIMEOUT_SECONDS),
-        )
-    });
-    let step = deletion(plan, (key, claim), BECAUSE, after.into_iter().collect());
-    plan.add_step(delete_id(key), Step { risk: Risk::Deletes, ..step });
 }
 
 /// Wipes the directory of a local volume that was used, and deletes the volume. Returns the Job.

@@ -31,7 +31,9 @@ pub fn plan_moves(
 ) -> Option<PlannedMoves> {
     let (input, name) = (regions.input, regions.cluster);
     let domain = required_domain(input.stack, name)?;
-    if !matches!(input.stack.requested, RequestedOperation::Nothing | RequestedOperation::Drill(_)) || !regions.joining.is_empty() {
+    if !matches!(input.stack.requested, RequestedOperation::Nothing | RequestedOperation::Drill(_))
+        || !regions.joining.is_empty()
+    {
         return None;
     }
     let layout = regions.layout();

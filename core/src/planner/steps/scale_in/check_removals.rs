@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology, host};
 use db_engine::placement::layout::MoveRole;
+use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::placement::separation::Separation;
 use db_engine::placement::separation_loss::{FailureDomain, SeparationLoss};
-use db_engine::replica_map::ReplicaMap;
 
 use crate::desired::DesiredCluster;
 use crate::plan::step::{Action, Expect, Step, Until};

@@ -22,7 +22,8 @@ impl SafetyMonitor {
             (label(live, LABEL_CLUSTER), label(live, LABEL_STOPPED).parse::<u64>());
         let from = replicas(live);
         let is_stop = to == 0 && recorded == Ok(from);
-        if !is_stop && !(from == 0 && recorded == Ok(to)) {
+        let is_start = from == 0 && recorded == Ok(to);
+        if !is_stop && !is_start {
             return false;
         }
         let peers = cluster_sets(known, &self.names, set, name).filter(|(_, peer)| {

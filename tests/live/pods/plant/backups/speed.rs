@@ -19,7 +19,7 @@ fn real_database_backup_benchmark() {
     let (mut plant, store) = PodFixture::with_backups("speed");
     let rows = VALUES / SERIES;
     // With compaction, the second backup would also upload the files that compaction has rewritten.
-    plant.sql("SET CONFIGURATION 'enable_seq_space_compaction'='false', 'enable_unseq_space_compaction'='false', 'enable_cross_space_compaction'='false'");
+    plant.sql("SET CONFIGURATION 'enable_seq_space_compaction'='false' 'enable_unseq_space_compaction'='false' 'enable_cross_space_compaction'='false'");
     plant.fill(0..rows);
     plant.start_writing();
     let backup = |what: &str| {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::engine::{MemberState, Topology};
 use db_engine::placement::layout::RegionKind;
-use db_engine::replica_map::ReplicaMap;
+use db_engine::placement::replica_map::ReplicaMap;
 
 use crate::stack::Cluster;
 

@@ -4,7 +4,7 @@ use db_engine::placement::forecast::{
     BalanceForecast, ForecastMember, NeverBalanced, WriteLoad, forecast,
 };
 use db_engine::placement::layout::{Layout, MoveRole};
-use db_engine::replica_map::{Partitions, ReplicaMap};
+use db_engine::placement::replica_map::{Partitions, ReplicaMap};
 
 use crate::plan::region_impact::{ForecastPoint, GrowthForecast};
 use crate::planner::facts::databases::regions::TOLERANCE;

@@ -2,7 +2,7 @@
 
 use db_engine::cluster::VolumeContent;
 use db_engine::placement::layout::Layout;
-use db_engine::replica_map::ReplicaMap;
+use db_engine::placement::replica_map::ReplicaMap;
 
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::names;

@@ -2,8 +2,8 @@
 
 use db_engine::drivers::driver;
 use db_engine::placement::layout::MoveRole;
+use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::placement::separation_loss::FailureDomain;
-use db_engine::replica_map::ReplicaMap;
 
 use crate::desired::DesiredCluster;
 use crate::observed::Observed;

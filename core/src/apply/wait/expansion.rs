@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::step_progress::{StepProgress, pending};
+use crate::apply::step_progress::{StepProgress, pending};
 use crate::k8s::object::ObjectKey;
 use crate::observed::{LiveObject, Observed};
 use crate::plan::actions::expansion::bytes;
