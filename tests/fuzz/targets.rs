@@ -3,6 +3,8 @@
 //! Each target takes bytes and panics if a property is violated. Error messages must be printable, and accepted input must
 //! survive a round trip.
 
+#[path = "backups.rs"]
+mod backups;
 #[path = "shown.rs"]
 pub(crate) mod shown;
 
@@ -47,7 +49,7 @@ use shown::assert_printable;
 /// A target's name and function.
 pub(crate) type Target = (&'static str, fn(&[u8]));
 
-pub(crate) const TARGETS: [Target; 13] = [
+pub(crate) const TARGETS: [Target; 14] = [
     ("stack", stack_text),
     ("modules", modules),
     ("plan_file", plan_file),
@@ -61,6 +63,7 @@ pub(crate) const TARGETS: [Target; 13] = [
     ("paths", paths),
     ("amounts", amounts),
     ("shown", shown_text),
+    ("repository", backups::repository),
 ];
 
 /// The entry point for cargo-fuzz.

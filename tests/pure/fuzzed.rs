@@ -24,7 +24,7 @@ const CPU_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The number of inputs per target in the fast tests, about half a second's worth. The inputs are fixed, so failures are
 /// reproducible.
-const INPUTS: [(&str, usize); 13] = [
+const INPUTS: [(&str, usize); 14] = [
     ("stack", 1_000),
     ("modules", 1_000),
     ("plan_file", 500),
@@ -38,6 +38,7 @@ const INPUTS: [(&str, usize); 13] = [
     ("paths", 20_000),
     ("amounts", 50_000),
     ("shown", 300),
+    ("repository", 1_000),
 ];
 
 /// The time per target with `--features live`. `FUZZ_SECONDS` overrides it.

@@ -5,6 +5,7 @@ mod k8s;
 mod leaders;
 mod observed;
 mod render;
+mod manifests;
 mod retention;
 mod sample;
 mod spread;

@@ -102,6 +102,7 @@ pub(crate) fn for_target(target: &str) -> Vec<Vec<u8>> {
             };
             seeds.push(lock.to_lease("tsdb", "plant").to_string().into_bytes());
         }
+        "repository" => seeds.extend(files(&root.join("tests/released/backup"), ".json")),
         "modules" => seeds.extend(files(&root.join("tests/pure/modules/bad"), ".toml")),
         "database" => {
             seeds.extend(recorded(root));

@@ -25,12 +25,20 @@ fn history() -> impl Strategy<Value = Vec<BackupSummary>> {
 
 fn policy() -> impl Strategy<Value = Retention> {
     let counts = prop::array::uniform6(prop_oneof![Just(0), 1..5_u32]);
-    counts.prop_map(|[last, hourly, daily, weekly, monthly, yearly]| Retention { last, hourly, daily, weekly, monthly, yearly })
+    counts.prop_map(|[last, hourly, daily, weekly, monthly, yearly]| Retention {
+        last,
+        hourly,
+        daily,
+        weekly,
+        monthly,
+        yearly,
+    })
 }
 
 /// Numbers the hour, day, week, month and year of a time. 1970-01-01 was a Thursday.
 fn periods(time: i64) -> [i64; 5] {
-    let date = jiff::Timestamp::from_second(time).expect("a time").to_zoned(jiff::tz::TimeZone::UTC);
+    let date =
+        jiff::Timestamp::from_second(time).expect("a time").to_zoned(jiff::tz::TimeZone::UTC);
     let (day, year) = (time / 86_400, i64::from(date.year()));
     [time / 3_600, day, (day + 3) / 7, year * 12 + i64::from(date.month()), year]
 }

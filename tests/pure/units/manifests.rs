@@ -1,0 +1,45 @@
+//! The stored formats of a backup repository. The files in `tests/released/backup` are from a backup of a real IoTDB.
+
+use serde_json::{Value, json};
+use tsinfra::backup::manifest::BackupManifest;
+use tsinfra::backup::restic;
+use tsinfra::sealed::Format;
+
+const MANIFEST: &str = include_str!("../../released/backup/manifest-1.0.json");
+
+fn stored() -> BackupManifest {
+    serde_json::from_str(MANIFEST).expect("format 1.0 is readable")
+}
+
+fn reopen(manifest: &BackupManifest) -> Result<BackupManifest, String> {
+    BackupManifest::decode(&manifest.encode().expect("a small manifest"))
+}
+
+#[test]
+fn stored_backup_is_listed_and_its_manifest_opens_whole() {
+    let manifest = reopen(&stored()).expect("a valid manifest");
+    assert_eq!(json!(manifest), serde_json::from_str::<Value>(MANIFEST).expect("JSON"));
+    let catalog = restic::catalog(include_str!("../../released/backup/snapshots.json"));
+    assert_eq!(catalog.expect("a list of snapshots").backups(), [manifest.backup]);
+}
+
+#[test]
+fn newer_major_format_asks_for_an_upgrade() {
+    let newer = |major, minor| BackupManifest { format: Format { major, minor }, ..stored() };
+    assert_eq!(reopen(&newer(1, 9)).map(|it| it.counts()), Ok((759, 0)));
+    assert_eq!(
+        reopen(&newer(2, 0)).expect_err("a newer format"),
+        "the backup's manifest has format 2.0. Upgrade tsinfra to restore this backup"
+    );
+}
+
+#[test]
+fn directory_outside_the_staging_directory_is_rejected() {
+    for directory in ["../data", "/", "", "-r", "1/2"] {
+        let mut manifest = stored();
+        let files = manifest.members.values_mut().next().expect("a member");
+        files.units[0].directory = directory.to_owned();
+        let error = reopen(&manifest).expect_err(directory);
+        assert!(error.contains("invalid snapshot ID or directory"), "{error}");
+    }
+}
