@@ -14,9 +14,9 @@ use std::rc::Rc;
 pub(super) use session::Sessions;
 
 use super::event::StepEventKind;
-use super::outcome::StepResult;
+use super::outcome::{StepOutcome, StepResult};
 use super::step_context::StepContext;
-use crate::backup::task::{BackupAction, BackupTask};
+use crate::backup::task::{BackupAction, BackupResult, BackupTask};
 use crate::world::StepOutput;
 use session::TaskRun;
 
@@ -37,7 +37,20 @@ pub(super) async fn run(
         lock,
         report,
     };
-    let result = match &action.task {
+    match perform(run, sessions).await {
+        Ok(result) => Ok(result.map(|result| StepOutput::Backup(Box::new(result)))),
+        Err(StepOutcome::Refused(why)) => {
+            Err(StepOutcome::Refused(jobs::with_cause(run, why).await))
+        }
+        Err(outcome) => Err(outcome),
+    }
+}
+
+async fn perform(
+    run: TaskRun<'_>,
+    sessions: &Sessions<'_>,
+) -> Result<Option<BackupResult>, StepOutcome> {
+    match &run.action.task {
         BackupTask::Open { jobs, create } => {
             jobs::start(run, jobs).await?;
             repository::open(run, *create).await.map(|()| None)
@@ -56,11 +69,10 @@ pub(super) async fn run(
         BackupTask::Record { id, seconds } => repository::record(run, id, *seconds).await.map(Some),
         BackupTask::Close { name } => {
             let saved = repository::save_catalog(run, name.as_deref()).await;
-            sessions.remove(action);
+            sessions.remove(run.action);
             jobs::stop(run).await.and(saved).map(|()| None)
         }
-    };
-    Ok(result?.map(|result| StepOutput::Backup(Box::new(result))))
+    }
 }
 
 /// Deletes the Jobs that failed or interrupted steps have left. Any other Job ends when its heartbeats stop.

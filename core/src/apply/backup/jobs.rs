@@ -325,6 +325,19 @@ pub(super) async fn stdout(
     ))
 }
 
+/// Puts the loss of a member or a Job before an error, because the loss also makes queries and other commands fail.
+pub(super) async fn with_cause(run: TaskRun<'_>, error: String) -> String {
+    let workers = run.session.workers.borrow().clone();
+    for worker in &workers {
+        match why_ended(run, worker).await {
+            Some(cause) if cause == error => break,
+            Some(cause) => return format!("{cause}. The resulting error: {error}"),
+            None => {}
+        }
+    }
+    error
+}
+
 /// Explains why a Job is no longer running, or returns `None` if it is.
 async fn why_ended(run: TaskRun<'_>, Worker { job, pod, member, .. }: &Worker) -> Option<String> {
     let members = Vec::from_iter(member.iter().map(|it| it.pod.clone()));
