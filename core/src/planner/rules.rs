@@ -36,6 +36,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Cluster(omissions::report),
     Check::Stack(shape::check_names),
     Check::Stack(shape::check),
+    Check::Cluster(objects::unmanaged::warn_second_cluster),
     Check::Stack(state_size::check),
     Check::Cluster(network::warn_new_policy),
     Check::Pool(objects::pod_patch::check),

@@ -43,6 +43,8 @@ pub struct EngineInfo {
     /// The newest release that tsinfra knows. `tsinfra init` puts this version in new stacks; plans warn about later ones.
     pub newest_release: &'static str,
     pub image_needs_root: bool,
+    /// The words by which the engine's images are recognized in objects that tsinfra did not create.
+    pub image_words: &'static [&'static str],
 
     /// The known setting names, one per line. The list comes from a single release, so other releases may have more.
     pub known_settings: &'static str,

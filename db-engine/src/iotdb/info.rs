@@ -77,6 +77,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     oldest_release: releases::V1_3_0.since,
     newest_release: releases::NEWEST,
     image_needs_root: false,
+    image_words: &["iotdb"],
     known_settings: settings::KNOWN,
     setting_names_ignore_case: false,
     fixed_settings: settings::FIXED,

@@ -98,6 +98,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     oldest_release: releases::RELEASES[0].since,
     newest_release: releases::NEWEST,
     image_needs_root: true,
+    image_words: &["tdengine"],
     known_settings: settings::KNOWN,
     // `cfgGetItem` compares names case-insensitively (taosdata/TDengine, `source/util/src/tconfig.c`).
     setting_names_ignore_case: true,

@@ -1,0 +1,51 @@
+//! Warns before a new cluster is created beside a database that another tool runs. The user may expect the stack to take it over.
+
+use db_engine::drivers::driver;
+
+use crate::k8s::object::{Kind, LABEL_STACK, claim_templates};
+use crate::observed::LiveObject;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::wording::summarize_names;
+
+pub fn warn_second_cluster(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    if cluster.declared.restore.is_some() || cluster.pools.iter().any(|pool| pool.live.is_some()) {
+        return found;
+    }
+    let engine = cluster.declared.engine;
+    let sets = input.observed.of_kind(Kind::StatefulSet).filter(|(key, live)| {
+        live.label(LABEL_STACK).is_none()
+            && !live.is_terminating()
+            && !input.desired.objects.contains_key(key)
+            && runs_database(live, driver(engine).info().image_words)
+    });
+    let names: Vec<&str> = sets.map(|(key, _)| key.name.as_str()).collect();
+    if !names.is_empty() {
+        let warning = format!(
+            "Warning: {} already runs in this namespace, and no stack manages it (StatefulSet {}). This plan does not take it over: \
+             it creates {} as a second cluster, without that data.",
+            engine.title(),
+            summarize_names(&names),
+            cluster.address
+        );
+        let pools =
+            input.desired.clusters.get(&cluster.declared.name).into_iter().flat_map(|it| &it.pools);
+        found.note_for(pools.map(|it| &it.stateful_set), warning);
+    }
+    found
+}
+
+/// True if a StatefulSet has volumes, and an image whose repository path contains one of `words`.
+fn runs_database(set: &LiveObject, words: &[&str]) -> bool {
+    let mut images = set.as_set().template().containers().filter_map(|it| it.image());
+    let is_database = |image: &str| {
+        // The registry's host and the tag say nothing about the program.
+        let has_host = |first: &str| first.contains(['.', ':']);
+        let path = image.split_once('/').filter(|it| has_host(it.0)).map_or(image, |it| it.1);
+        let path = path.split([':', '@']).next().unwrap_or_default();
+        words.iter().any(|word| path.contains(word))
+    };
+    !claim_templates(&set.value).is_empty() && images.any(is_database)
+}
