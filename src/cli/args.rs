@@ -4,8 +4,8 @@ use clap::{ArgAction, Parser, Subcommand};
 
 use super::commands::maintenance;
 use super::commands::{
-    apply, backup, connect, destroy, graph, load, ownership, plan, rehearse, repair, replace,
-    restart, restore, sandbox, status, unlock,
+    apply, backup, connect, destroy, eject, graph, load, ownership, plan, rehearse, repair,
+    replace, restart, restore, sandbox, status, unlock,
 };
 use super::input::verbosity::Verbosity;
 use super::offline::{
@@ -96,6 +96,9 @@ pub(super) enum CliCommand {
     /// Stop managing objects that the stack no longer declares (changes only labels)
     #[command(after_help = ownership::FORGET_EXAMPLES)]
     Forget(ownership::ForgetOptions),
+    /// Write plain manifests and stop managing the whole stack, leaving the databases running
+    #[command(after_help = eject::EXAMPLES)]
+    Eject(eject::EjectOptions),
     /// Perform a rolling restart, waiting for replication after each member
     #[command(after_help = restart::EXAMPLES)]
     Restart(restart::RestartOptions),
@@ -180,6 +183,7 @@ impl CliCommand {
             Self::Destroy(options) => options.json,
             Self::Adopt(options) => options.run.json,
             Self::Forget(options) => options.run.json,
+            Self::Eject(options) => options.run.json,
             Self::Restart(options) => options.run.json,
             Self::Stop(options) => options.shared.run.json,
             Self::Start(options) => options.run.json,

@@ -4,6 +4,7 @@ pub(crate) mod apply;
 pub(crate) mod backup;
 pub(super) mod connect;
 pub(crate) mod destroy;
+pub(crate) mod eject;
 pub(crate) mod graph;
 pub(crate) mod load;
 pub(crate) mod maintenance;

@@ -4,6 +4,7 @@ mod backups;
 mod confirmation;
 mod directories;
 mod documented;
+mod eject;
 mod fetched;
 mod inputs;
 mod golden;

@@ -10,6 +10,7 @@ mod bed;
 mod harness;
 mod clients;
 mod connect;
+mod eject;
 mod endpoint;
 mod faults;
 #[path = "../../db-engine/tests/pure/golden_file.rs"]

@@ -28,6 +28,8 @@ pub enum ReconcileOperation<'a> {
     Vacate(&'a str),
     /// A backup command, with its command line. `STACK` stands for the stack file.
     Backup(&'a BackupRequest, &'a str),
+    /// Releases the whole stack. Holds the command line.
+    Eject(&'a str),
 }
 
 impl ReconcileOperation<'_> {
@@ -80,6 +82,10 @@ impl ReconcileRequest<'_> {
                 };
                 (Stack { requested, ..stack.clone() }, all)
             }
+            ReconcileOperation::Eject(command) => (
+                Stack { requested: RequestedOperation::Eject(command.to_owned()), ..stack.clone() },
+                all,
+            ),
             ReconcileOperation::Start(address) => (maintenance::start(stack, address)?, all),
         };
         Ok(ResolvedRequest { original: self, stack, selection })

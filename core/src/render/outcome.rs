@@ -42,6 +42,11 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
             paint.strong("Adopt complete!"),
             count(sum.adopt, "object")
         ),
+        PlanPurpose::Forget if plan.requested_by.is_some() => format!(
+            "\n{} {} no longer managed. The databases keep running.\n",
+            paint.strong("Eject complete!"),
+            count(sum.forget, "object")
+        ),
         PlanPurpose::Forget => format!(
             "\n{} {} no longer managed; only labels were changed.\n",
             paint.strong("Forget complete!"),

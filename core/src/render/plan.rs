@@ -132,6 +132,7 @@ pub(super) fn heading(plan: &Plan) -> String {
     // A refused command has no steps.
     let command = plan.requested_by.as_deref().and_then(|it| it.split(' ').next());
     let what = match plan.purpose {
+        _ if command == Some("eject") => "eject stack".to_owned(),
         _ if command == Some("restore") => "restore a database of stack".to_owned(),
         _ if plan.backup_actions().any(|(_, it)| it.task == BackupTask::Check) => {
             "verify a backup of stack".to_owned()

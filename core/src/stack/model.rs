@@ -102,6 +102,8 @@ pub enum RequestedOperation {
     },
     /// Marks the temporary stack of a drill, whose `destroy` deletes all data. Holds the command that started the drill.
     Drill(String),
+    /// `tsinfra eject`, with its command line. The plan releases every object, although the stack declares it.
+    Eject(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,7 +121,9 @@ impl RequestedOperation {
     pub fn command(&self) -> Option<&str> {
         match self {
             Self::Restart { command, .. } | Self::Repair { command, .. } => Some(command),
-            Self::Maintenance { command, .. } | Self::Backup { command, .. } => Some(command),
+            Self::Maintenance { command, .. }
+            | Self::Backup { command, .. }
+            | Self::Eject(command) => Some(command),
             Self::Nothing | Self::Replace(_) | Self::FinishReplacement | Self::Drill(_) => None,
         }
     }

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::k8s::object::{LABEL_PART_OF, LABEL_STACK, ObjectKey};
+use crate::k8s::object::{
+    FIELD_MANAGER, LABEL_CLUSTER, LABEL_MANAGED_BY, LABEL_PART_OF, LABEL_POOL, LABEL_STACK,
+    LABEL_TIER, ObjectKey,
+};
 use crate::k8s::views::ObjectView;
 
 /// Labels to set, or to remove if the value is `None`.
@@ -43,4 +46,18 @@ pub fn relabel_patch(
         .map(|(name, value)| (name.clone(), value.clone()))
         .collect();
     Ok((!pending.is_empty()).then(|| manifest(&pending)))
+}
+
+/// The ownership labels that `forget` removes. Labels that describe an object's role stay, for a later adoption.
+pub const OWNERSHIP_LABELS: [&str; 3] = [LABEL_STACK, LABEL_PART_OF, LABEL_MANAGED_BY];
+
+/// True if `eject` removes a label. The labels that record an unfinished operation stay.
+pub fn is_tsinfra_label(name: &str, value: &str) -> bool {
+    match name {
+        LABEL_MANAGED_BY => value == FIELD_MANAGER,
+        _ => {
+            OWNERSHIP_LABELS.contains(&name)
+                || [LABEL_CLUSTER, LABEL_POOL, LABEL_TIER].contains(&name)
+        }
+    }
 }

@@ -1,13 +1,14 @@
-//! Plans `forget`, which stops managing objects and changes only their labels.
+//! Plans `forget` and `eject`, which stop managing objects and change only their labels.
 
 use std::collections::BTreeSet;
 
+use db_engine::drivers::driver;
+
+use crate::desired::labels;
 use crate::inventory::InventoryItem;
-use crate::k8s::object::{
-    FIELD_MANAGER, Kind, LABEL_CLUSTER, LABEL_MANAGED_BY, LABEL_PART_OF, LABEL_STACK, ObjectKey,
-};
+use crate::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use crate::observed::LiveObject;
-use crate::plan::actions::labels::Relabeling;
+use crate::plan::actions::labels::{OWNERSHIP_LABELS, Relabeling, is_tsinfra_label};
 use crate::plan::rule::Rule;
 use crate::plan::selection::{Address, ObjectOwner, ObjectOwners, Selection};
 use crate::plan::{Change, ChangeOperation, Plan};
@@ -17,10 +18,8 @@ use crate::planner::input::PlanInput;
 use crate::planner::rules::objects::adoption;
 use crate::planner::state;
 use crate::planner::steps::ownership::adopt::relabel;
+use crate::stack::RequestedOperation;
 use crate::stack::addresses::ResourceAddress;
-
-/// The ownership labels that `forget` removes. Labels that describe an object's role stay, for a later adoption.
-pub const OWNERSHIP_LABELS: [&str; 3] = [LABEL_STACK, LABEL_PART_OF, LABEL_MANAGED_BY];
 
 /// True if the stack still declares a volume, and `forget` selects it only through its PVC. The volume then stays managed.
 fn is_declared_tier_volume(
@@ -38,17 +37,21 @@ fn is_declared_tier_volume(
         && !selection.selects(key, &unclaimed())
 }
 
-/// Plans the release of objects that the stack owns but no longer declares.
+/// Plans the release of objects that the stack owns but no longer declares. An eject releases all objects.
 pub fn forget(input: &PlanInput<'_>, mut plan: PlanDraft, selection: &Selection) -> Plan {
     let parts = parts::parts(input.stack, input.desired, input.observed);
     let mut inventory = state::current(input);
     let mut released: BTreeSet<&ObjectKey> = BTreeSet::new();
+    let is_eject = matches!(input.stack.requested, RequestedOperation::Eject(_));
+    let because = if is_eject { "the stack is ejected" } else { "the stack no longer declares it" };
     for (key, live) in ownership::releasable(input) {
-        if !selection.selects(key, &parts) || is_declared_tier_volume(input, &parts, key, selection)
+        if !selection.selects(key, &parts)
+            || !is_eject && is_declared_tier_volume(input, &parts, key, selection)
         {
             continue;
         }
-        if let Some(address) = declared_address(input, &parts, key, selection) {
+        if let Some(address) = declared_address(input, &parts, key, selection).filter(|_| !is_eject)
+        {
             plan.findings.block(
                 address,
                 Rule::Declared,
@@ -59,17 +62,12 @@ pub fn forget(input: &PlanInput<'_>, mut plan: PlanDraft, selection: &Selection)
         }
         let change = Change {
             operation: ChangeOperation::Forget,
-            reason: "the stack no longer declares it".to_owned(),
+            reason: because.to_owned(),
             summary: String::new(),
             fields: Vec::new(),
         };
         plan.changes.insert(key.clone(), change);
-        relabel(
-            &mut plan,
-            (key, live),
-            ("stop managing", "the stack no longer declares it"),
-            ownership_label_removals(live),
-        );
+        relabel(&mut plan, (key, live), ("stop managing", because), label_removals(live, is_eject));
         let item = InventoryItem {
             uid: live.uid().to_owned(),
             released: true,
@@ -79,7 +77,9 @@ pub fn forget(input: &PlanInput<'_>, mut plan: PlanDraft, selection: &Selection)
         released.insert(key);
     }
     plan.findings.merge(adoption::refuse_partial_forget(input, &released));
-    if plan.changes.keys().any(|key| key.kind == Kind::StatefulSet) {
+    if is_eject {
+        warn_ejected(input, &mut plan, &released);
+    } else if plan.changes.keys().any(|key| key.kind == Kind::StatefulSet) {
         plan.findings.note(
             "Pods keep their labels, and any PVCs that the StatefulSet creates later inherit the labels in its \
              template. `forget` does not change the labels of pods or templates."
@@ -119,10 +119,35 @@ pub fn declared_address(
     is_declared.then(|| selected().unwrap_or_else(|| Address::Object(key.clone())))
 }
 
-fn ownership_label_removals(live: &LiveObject) -> Relabeling {
-    let ours = OWNERSHIP_LABELS.iter().filter(|name| match live.label(name) {
-        Some(value) => **name != LABEL_MANAGED_BY || value == FIELD_MANAGER,
-        None => false,
+fn label_removals(live: &LiveObject, is_eject: bool) -> Relabeling {
+    let ours = labels::from_manifest(&live.value).into_iter().filter(|(name, value)| {
+        is_tsinfra_label(name, value) && (is_eject || OWNERSHIP_LABELS.contains(&name.as_str()))
     });
-    ours.map(|name| ((*name).to_owned(), None)).collect()
+    ours.map(|(name, _)| (name, None)).collect()
+}
+
+/// Lists the work that passes to the user with each running cluster.
+fn warn_ejected(input: &PlanInput<'_>, plan: &mut PlanDraft, released: &BTreeSet<&ObjectKey>) {
+    for (name, cluster) in &input.desired.clusters {
+        if !cluster.pools.iter().any(|pool| released.contains(&pool.stateful_set)) {
+            continue;
+        }
+        let (address, database) = (input.stack.cluster_address(name), &cluster.database);
+        if driver(database.engine).info().cluster_id_variable.is_some() {
+            plan.findings.note(format!(
+                "Warning: the pods of {address} read the cluster ID from the state, which this plan deletes. Without the ID, a \
+                 first member that loses its volume during a full outage bootstraps a second cluster. The manifests contain \
+                 the ID, so apply them, and then restart the members one at a time."
+            ));
+        }
+        if let Some(secret) = &database.certificates {
+            plan.findings.note(format!(
+                "Warning: tsinfra no longer renews the certificates in Secret `{secret}`, or restarts the members after a \
+                 renewal. Expired certificates cause downtime."
+            ));
+        }
+        if let Some(why) = input.observed.topology(name).and_then(|it| it.busy_reason()) {
+            plan.findings.note(format!("Warning: {address} has an unfinished operation, which tsinfra will not complete: {why}."));
+        }
+    }
 }

@@ -1,0 +1,110 @@
+//! `tsinfra eject`: writes plain manifests, and releases every object of a stack.
+
+use std::cell::Cell;
+use std::fs;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use crate::cli::exit::{CommandError, Exit};
+use crate::cli::input::source;
+use crate::cli::options::{RunOptions, StackArgument, TargetOptions};
+use crate::cli::output::atomic_file;
+use crate::cli::output::screen::Screen;
+use crate::cli::terminal::Terminal;
+use crate::cli::{planning, worlds};
+use crate::plan::invocation::quoted;
+use crate::plan::{Plan, PlanPurpose};
+use crate::reconcile::{ReconcileOperation, Reconciler};
+use crate::wording::count;
+use crate::{render, survey};
+
+pub(crate) const EXAMPLES: &str = "\
+Examples:
+  # Write the manifests to a file named after the stack, and stop managing the stack
+  tsinfra eject stack.toml
+
+  # Choose the file
+  tsinfra eject stack.toml --out deploy/database.yaml
+
+The databases keep running, and no pod restarts. `eject` removes tsinfra's labels from the objects,
+and deletes the stack's state. To manage the objects again, run `tsinfra adopt`.";
+
+#[derive(Debug, Args)]
+pub(crate) struct EjectOptions {
+    #[command(flatten)]
+    pub(crate) stack: StackArgument,
+    /// The file for the manifests [default: the stack's name, with .yaml]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) run: RunOptions,
+}
+
+const ADVICE: &str = "\
+# Secrets and PVCs are not in this file, and remain in Kubernetes.
+# Selectors are immutable, so pods and PVC templates keep their tsinfra.dev labels.
+# The StatefulSets use OnDelete. After a change, delete one pod at a time, and wait until it serves.
+# Before you lower `replicas`, remove the member from the database. Otherwise its data is lost.
+";
+
+pub(crate) fn run(
+    options: &EjectOptions,
+    target: &TargetOptions,
+    screen: &Screen,
+) -> Result<Exit, CommandError> {
+    let terminal = Terminal::new(&options.run, screen);
+    terminal.require_approval_for_json()?;
+    let source = source::stack(&options.stack.stack, target)?;
+    let (name, namespace) = (&source.stack.name, &source.stack.namespace);
+    let path = options.out.clone().unwrap_or_else(|| format!("{name}.yaml").into());
+    let header = format!("# Ejected from the tsinfra stack `{name}` in namespace `{namespace}`.\n");
+    let file = destination(&path, &header)?;
+    let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?;
+    let command =
+        options.out.as_ref().map(|it| format!(" --out {}", quoted(&it.to_string_lossy())));
+    let command = format!("eject STACK{}", command.unwrap_or_default());
+    let request =
+        planning::request(&source, PlanPurpose::Forget, &[], ReconcileOperation::Eject(&command));
+    terminal.drive(&world, async |reconciler| {
+        let survey = survey::observe_for_plan(&world, &source.stack, PlanPurpose::Forget).await?;
+        let manifests = render::manifests::plain(&survey);
+        let unwritten = Cell::new(None);
+        // The file is written before anything is released, so a failure leaves the stack managed.
+        let approve = |plan: &Plan| {
+            let write = || {
+                let yaml =
+                    serde_saphyr::to_string_multiple(&manifests).map_err(|it| it.to_string())?;
+                let text = format!("{header}{ADVICE}{yaml}");
+                atomic_file::replace(&file, text.as_bytes(), None).map_err(|it| it.to_string())?;
+                screen.note(&format!(
+                    "Wrote {} to {}.",
+                    count(manifests.len(), "manifest"),
+                    path.display()
+                ));
+                Ok(())
+            };
+            (reconciler.approve)(plan)
+                && write().map_err(|why: String| unwritten.set(Some(why))).is_ok()
+        };
+        let result = Reconciler { approve: &approve, ..reconciler }.run(&request).await;
+        match unwritten.take() {
+            Some(why) => Err(CommandError::new(
+                format!("cannot write {}: {why}", path.display()),
+                "choose a different file with --out. The stack is still managed",
+            )),
+            None => Ok(result.map_err(|error| planning::failure(&source, error))?.1.into()),
+        }
+    })?
+}
+
+/// Returns the file to write. An existing file must start with `header`, as it does after an interrupted eject.
+fn destination(path: &Path, header: &str) -> Result<PathBuf, CommandError> {
+    let Ok(target) = fs::canonicalize(path) else { return Ok(path.to_owned()) };
+    atomic_file::check_overwritable(path, target, "manifest file of this stack", |file| {
+        let mut start = vec![0; header.len()];
+        fs::File::open(file).ok()?.read_exact(&mut start).ok()?;
+        Some(start == header.as_bytes())
+    })
+}
