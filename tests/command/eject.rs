@@ -132,7 +132,7 @@ fn interrupted_eject_writes_the_same_file_again() {
     // Only the Services were released.
     sandbox(folder).modify_cluster(|cluster| {
         let managed = before.objects.iter().filter(|(key, _)| key.kind != Kind::Service);
-        managed.for_each(|(key, it)| drop(cluster.objects.insert(key.clone(), it.clone())));
+        managed.for_each(|(key, it)| cluster.objects.insert(key.clone(), it.clone()));
     });
     fs::write(
         &file,
