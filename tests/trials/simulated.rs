@@ -243,7 +243,7 @@ fn seeded_regressions_stay_fixed() {
 }
 
 /// The members of a new pool share a zone if another zone is down while they start. Their volumes keep them there, so the plan
-/// that drains the old pool needs two consents.
+/// that drains the old pool needs two consents. A scale-in that leaves the zones uneven relaxes their constraint in a later plan.
 #[test]
 #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn pool_migration_recovers_from_a_lost_zone() {

@@ -58,7 +58,9 @@ fn volumes_violate_spread(observed: &Observed, pool: &Pool, set: &ObjectKey) -> 
             .any(|(key, node)| matches_selector(node) && hostname(key, node) == *host)
     };
     let mut members: BTreeMap<String, usize> = BTreeMap::new();
-    for ordinal in 0..pool.nodes {
+    // Departing members still count, because a plan cannot both scale in and restart a pool.
+    let live = observed.objects.get(set).and_then(|it| u32::try_from(it.as_set().replicas()?).ok());
+    for ordinal in 0..pool.nodes.max(live.unwrap_or(0)) {
         let claims =
             pool.storage().map(|(content, _)| observed.names().claim(set, content, ordinal));
         let volume_node = claims.filter_map(|it| storage::node_of_claim(observed, &it)).next();

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::layout::{PoolLayout, domain, required_rules};
 use crate::k8s::object::{ANNOTATION_SPREAD, LABEL_HOSTNAME, LABEL_ZONE, ObjectKey, annotation};
-use crate::k8s::views::{PodView, containers_mut};
+use crate::k8s::views::{PodView, StatefulSetView, containers_mut};
 use crate::observed::Observed;
 use crate::stack::{Cluster, Pool, Spread};
 
@@ -102,11 +102,13 @@ fn zone_policy(
         let rules = required_rules(live, manifest["spec"].get("selector"));
         rules.iter().any(|rule| rule.level == Spread::Zone)
     });
-    if layout.eligible_nodes().next().is_none() {
+    // A plan cannot both scale in and restart a pool, so the rules change only after the scale-in.
+    let replicas = observed.objects.get(set).and_then(|it| it.as_set().replicas());
+    let is_shrinking = live.is_some() && replicas > StatefulSetView(manifest).replicas();
+    if is_shrinking || layout.eligible_nodes().next().is_none() {
         return (was_required, false);
     }
     // Tightening the rules restarts every member, which is worthwhile only if there are members to place.
-    let replicas = observed.objects.get(set).and_then(|it| it.as_set().replicas());
     let mut added =
         layout.members.iter().skip(replicas.and_then(|it| it.try_into().ok()).unwrap_or(0));
     let places_members = live.is_none() || added.any(|member| member.is_new());
