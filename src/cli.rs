@@ -87,6 +87,7 @@ fn run(arguments: &Arguments, screen: &Screen) -> Result<Exit, CommandError> {
         CliCommand::Apply(options) => commands::apply::run(options, target, screen),
         CliCommand::Destroy(options) => commands::destroy::run(options, target, screen),
         CliCommand::Adopt(options) => commands::ownership::adopt(options, target, screen),
+        CliCommand::Import(options) => commands::import::run(options, target, screen),
         CliCommand::Eject(options) => commands::eject::run(options, target, screen),
         CliCommand::Forget(options) => commands::ownership::forget(options, target, screen),
         CliCommand::Show(options) => offline::show::run(options, target, screen),

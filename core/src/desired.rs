@@ -31,7 +31,7 @@ use crate::desired::storage::TierHosts;
 use crate::k8s::fields;
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::names::NameIndex;
-use crate::observed::{DatabaseScope, LiveObject, Memo, Observed};
+use crate::observed::{DatabaseScope, LiveObject, Memo, Observed, foreign};
 use crate::stack::{Cluster, Pool, Reclaim, Stack};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -194,6 +194,7 @@ impl DesiredPool {
 /// Translates a stack into its desired objects. `observed` is needed for tiers that select nodes by label, and to
 /// preserve live values whose change would restart members needlessly.
 pub fn build(stack: &Stack, observed: &Observed) -> Desired {
+    let observed = &*without_foreign_members(stack, observed);
     let (stack, deferred) = with_deferred_scale_in(stack, observed);
     let stack = stack.as_ref();
     let mut objects = BTreeMap::new();
@@ -244,6 +245,19 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
         names,
     };
     Desired { pods_to_move: spread::report::pods_to_move(stack, &desired, observed), ..desired }
+}
+
+/// Omits the StatefulSets and pods that await their takeover, so that no value of theirs is preserved.
+fn without_foreign_members<'a>(stack: &Stack, observed: &'a Observed) -> Cow<'a, Observed> {
+    let mut own = Cow::Borrowed(observed);
+    for set in foreign::awaiting_takeover(stack, observed)
+        .flat_map(|it| foreign::inherited_sets(stack, it))
+    {
+        for key in observed.pods_of(&set).map(|(key, _)| key).chain([&set]) {
+            own.to_mut().objects.remove(key);
+        }
+    }
+    own
 }
 
 /// Returns warnings about PodDisruptionBudgets and NetworkPolicies that interfere with the stack's clusters.

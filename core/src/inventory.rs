@@ -66,6 +66,9 @@ pub struct InventoryItem {
     /// True if a PVC was re-created outside tsinfra, and an apply recorded its new UID before its member was replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recreated: bool,
+    /// True if a PVC held a member's data when its cluster was imported.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_inherited: bool,
 }
 
 impl InventoryItem {
@@ -236,6 +239,13 @@ impl Inventory {
         for (name, cluster) in self.clusters.iter().filter(|(_, it)| !it.cluster_id.is_empty()) {
             map["data"][Self::cluster_id_key(name)] = json!(cluster.cluster_id);
         }
+        let inherited =
+            self.items.iter().filter(|(_, item)| item.is_inherited && !item.is_deleting);
+        let members: Vec<&str> =
+            inherited.filter_map(|(key, _)| self.pools.member_of_claim(key)).collect();
+        if !members.is_empty() {
+            map["data"][INHERITED_MEMBERS_KEY] = json!(members.join(" "));
+        }
         if let Some(packed) = packed {
             map["binaryData"] = json!({ COMPRESSED_STATE_KEY: packed });
         }
@@ -273,6 +283,9 @@ impl Inventory {
         Ok(state)
     }
 }
+
+/// The ConfigMap data key that lists, for pods to read, the members that must not start without data.
+pub const INHERITED_MEMBERS_KEY: &str = "inherited-members";
 
 const STATE_KEY: &str = "inventory.json";
 

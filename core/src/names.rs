@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use db_engine::cluster::VolumeContent;
 use db_engine::engine::host;
+use db_engine::workload::PersistentDir;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -147,6 +148,15 @@ pub struct ResourceNames {
     pub data_paths: BTreeMap<String, String>,
     /// The end of a member's address, after `POD.SERVICE`. `None` means `.NAMESPACE.svc.CLUSTER_DOMAIN`.
     pub address_suffix: Option<String>,
+    /// True if another tool created the pool.
+    #[serde(default)]
+    pub is_inherited: bool,
+    /// The name under which members join the cluster, if it is not `cluster`.
+    #[serde(default)]
+    pub cluster_name: Option<String>,
+    /// The ports between the cluster's members that differ from tsinfra's, each after tsinfra's number.
+    #[serde(default)]
+    pub ports: Vec<(u16, u16)>,
 }
 
 impl ResourceNames {
@@ -162,7 +172,19 @@ impl ResourceNames {
             container: None,
             data_paths: BTreeMap::new(),
             address_suffix: None,
+            is_inherited: false,
+            cluster_name: None,
+            ports: Vec::new(),
         }
+    }
+
+    pub fn ports(&self) -> BTreeMap<u16, u16> {
+        self.ports.iter().copied().collect()
+    }
+
+    /// Returns the place of a directory in its volume. An empty place is the volume's root.
+    pub fn sub_path(&self, dir: &PersistentDir) -> &str {
+        self.data_paths.get(dir.mount_path).map_or(dir.sub_path, String::as_str)
     }
 
     pub fn claim_template(&self, content: VolumeContent) -> &str {
@@ -213,6 +235,15 @@ impl NameIndex {
 
     pub fn has_custom_names(&self, cluster: &str) -> bool {
         self.0.as_ref().is_some_and(|custom| custom.sets.contains_key(cluster))
+    }
+
+    /// Returns the names of any inherited pool of a cluster. Its `cluster_name` and `ports` apply to all pools of the cluster.
+    pub fn inherited(&self, cluster: &str) -> Option<&ResourceNames> {
+        self.custom().find(|it| it.is_inherited && it.cluster == cluster)
+    }
+
+    pub fn is_inherited(&self, set: &str) -> bool {
+        self.custom_set(set).is_some_and(|it| it.is_inherited)
     }
 
     /// Records the object names of one pool of `stack`. Names that equal tsinfra's defaults are not stored.

@@ -1,6 +1,7 @@
 //! An observation: a snapshot of Kubernetes and the databases, as plain data.
 
 pub mod certificates;
+pub mod foreign;
 mod member;
 mod memo;
 mod objects;
@@ -84,6 +85,9 @@ pub struct Observed {
     pub time: i64,
     /// The stack's state.
     pub inventory: Option<Inventory>,
+    /// The state's object names plus the inherited names of clusters that are not in the state yet, if there are such clusters.
+    #[serde(skip)]
+    pub inherited_names: Option<NameIndex>,
     /// The namespace that the state was copied from, if any. `inventory` is then `None`, and every plan is refused.
     #[serde(skip)]
     pub copied_from: Option<String>,
@@ -344,7 +348,8 @@ impl From<Result<ReplicaMap, String>> for ReplicaMapView {
 impl Observed {
     /// Returns the pools' object names from the stack's state, or tsinfra's default names if the state was not read.
     pub fn names(&self) -> &NameIndex {
-        self.inventory.as_ref().map_or(NameIndex::CONVENTIONAL, |state| &state.pools)
+        let recorded = self.inventory.as_ref().map(|state| &state.pools);
+        self.inherited_names.as_ref().or(recorded).unwrap_or(NameIndex::CONVENTIONAL)
     }
 
     /// Returns the topology of a cluster's database, if the database responded.

@@ -34,7 +34,7 @@ use crate::planner::rules::objects::{
 };
 use crate::planner::rules::storage::interrupted_destroy;
 use crate::planner::steps::databases::{repair_replicas, unblock_database};
-use crate::planner::steps::ownership::{adopt, forget};
+use crate::planner::steps::ownership::{adopt, forget, take_over};
 use crate::planner::steps::storage::{helper_job, label_claims, rebind};
 use crate::planner::steps::teardown::delete_objects;
 use crate::stack::{RequestedOperation, Stack};
@@ -47,6 +47,9 @@ pub fn dry_run_requests(
     observed: &Observed,
     purpose: PlanPurpose,
 ) -> Vec<DryRunRequest> {
+    if let Some(requests) = take_over::dry_run_requests(stack, desired, observed) {
+        return requests.into_iter().filter(|_| purpose == PlanPurpose::Apply).collect();
+    }
     match purpose {
         PlanPurpose::Apply => {
             let mut dry_run_requests = differences::dry_run_requests(stack, desired, observed);
@@ -68,6 +71,9 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
     let mut draft = PlanDraft::new(input);
     if draft.findings.merge_refused(copied::check(input)) {
         return draft.finish(input, state::current(input));
+    }
+    if let Some(plan) = take_over::plan(input, selection) {
+        return plan;
     }
     draft.findings.merge(shape::check_identity(input));
     if input.purpose == PlanPurpose::Apply

@@ -2,12 +2,14 @@
 //!
 //! This is not in `cli`, so that tests plan exactly as the commands do.
 
+pub mod import;
 pub mod maintenance;
 pub mod member_name;
 pub mod metrics;
 pub mod names;
 pub mod placement;
 pub mod requested;
+mod takeover;
 
 use crate::planner::facts::databases::regions;
 use crate::planner::facts::objects::{field_managers, parts};
@@ -95,13 +97,14 @@ pub async fn observe(
     let mut observed = read(stack).await?;
     let naming = renames(stack, &observed);
     let mut stack = stack.with_original_names(&naming.current);
-    stack.names = observed.names().clone();
+    stack.names = names::in_effect(&stack, &observed);
     if let Some(domain) = &naming.domain {
         stack.cluster_domain.clone_from(domain);
     }
     if !naming.current.is_empty() || !stack.names.is_conventional() {
         observed = read(&stack).await?;
     }
+    observed.inherited_names = Some(stack.names.clone()).filter(|it| it != observed.names());
     if !stack.backups.is_empty() {
         observed.time = crate::backup::unix_seconds(&world.timestamp());
     }
@@ -115,6 +118,9 @@ pub async fn observe_for_plan(
     purpose: PlanPurpose,
 ) -> Result<StackSurvey, ReadError> {
     let mut survey = observe(world, stack, |_| ()).await?;
+    if purpose == PlanPurpose::Apply {
+        takeover::read(world, &survey.stack, &mut survey.observed).await?;
+    }
     let StackSurvey { stack, desired, observed, .. } = &survey;
     let is_deleted =
         |cluster: &str| purpose == PlanPurpose::Destroy || !stack.clusters.contains_key(cluster);

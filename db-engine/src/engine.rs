@@ -14,9 +14,12 @@ mod bootstrap;
 mod membership;
 mod movement;
 mod access;
+mod import;
 
 pub use access::{ClientAccess, ClientEndpoint};
 pub use bootstrap::Bootstrap;
+pub(crate) use import::check_fixed_port;
+pub use import::{COPY_THE_DATA, EffectiveSetting, ForeignConfig, ForeignContainer, Import};
 pub use info::{EngineInfo, EngineTerms, HasEngineInfo, RoleTitle};
 pub use membership::{DiagnosisStep, MembershipChanges};
 pub use monitoring::{Alert, Exporter, MEMBERS, Monitoring, Panel};
@@ -49,6 +52,7 @@ pub trait Engine:
     + MembershipChanges
     + Movement
     + ClientAccess
+    + Import
 {
 }
 

@@ -2,6 +2,8 @@
 
 pub mod variables;
 
+use std::collections::BTreeMap;
+
 use crate::cluster::{PoolSpec, VolumeContent};
 
 /// The names of the database containers of all engines ([`Workload::container`]), used to distinguish them from sidecars.
@@ -41,6 +43,29 @@ pub struct Workload {
 }
 
 impl Workload {
+    /// Moves ports to the numbers that an imported cluster uses, in the container's ports, probes and addresses.
+    #[must_use]
+    pub fn with_ports(mut self, numbers: &BTreeMap<u16, u16>) -> Self {
+        let moved = |port: &mut u16| *port = numbers.get(port).copied().unwrap_or(*port);
+        self.ports.iter_mut().for_each(|port| moved(&mut port.number));
+        for probe in [&mut self.startup, &mut self.readiness, &mut self.liveness] {
+            if let ProbeCheck::Tcp(port) | ProbeCheck::Http { port, .. } = &mut probe.check {
+                moved(port);
+            }
+        }
+        for (name, value) in &mut self.env {
+            let EnvValue::Text(text) = value else { continue };
+            let start = text.rfind(':').map_or(0, |colon| colon + 1);
+            let is_port = name.ends_with("_port") || name.contains("_seed_");
+            if let Some(number) =
+                text[start..].parse().ok().and_then(|it| numbers.get(&it)).filter(|_| is_port)
+            {
+                text.replace_range(start.., &number.to_string());
+            }
+        }
+        self
+    }
+
     /// Puts the log directory on the pool's log volume, if the pool has one, instead of a scratch directory.
     pub(crate) fn with_log_volume(mut self, pool: &PoolSpec, mount_path: &'static str) -> Self {
         if pool.separate_volumes.contains(&VolumeContent::Logs) {

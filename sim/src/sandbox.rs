@@ -73,7 +73,7 @@ use tsinfra_core::inventory::Inventory;
 use tsinfra_core::k8s::object::{FIELD_MANAGER, Labels, ObjectKey};
 use tsinfra_core::observed::{DatabaseScope, DatabaseView, ObjectVersion, Observed, ReadScope};
 use tsinfra_core::plan::actions::update::PlannedUpdate;
-use tsinfra_core::plan::actions::{expansion, job, labels, scale, volume};
+use tsinfra_core::plan::actions::{expansion, job, labels, scale, takeover, volume};
 use tsinfra_core::plan::step::Action;
 use tsinfra_core::wording::with_causes;
 use tsinfra_core::world::{
@@ -398,7 +398,9 @@ impl World for Sandbox {
                 certificates::issue(cluster, object);
                 Ok(())
             }
-            Action::Delete { object, uid } => api_server::requests::delete(cluster, object, uid),
+            Action::Delete { object, uid, .. } => {
+                api_server::requests::delete(cluster, object, uid)
+            }
             Action::Hold { volume: key, uid, claim, labels } => {
                 api_server::requests::patch_with(cluster, key, |live| {
                     volume::hold_patch(key, live, uid, claim, labels)
@@ -423,6 +425,11 @@ impl World for Sandbox {
             Action::Relabel { object, uid, labels } => {
                 api_server::requests::patch_with(cluster, object, |live| {
                     labels::relabel_patch(object, live, uid, labels)
+                })
+            }
+            Action::TakeOver { object, uid, patch } => {
+                api_server::requests::patch_with(cluster, object, |live| {
+                    takeover::takeover_patch(object, live, uid, patch)
                 })
             }
             Action::Execute { member, database, statement } => {

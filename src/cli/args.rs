@@ -4,7 +4,7 @@ use clap::{ArgAction, Parser, Subcommand};
 
 use super::commands::maintenance;
 use super::commands::{
-    apply, backup, connect, destroy, eject, graph, load, ownership, plan, rehearse, repair,
+    apply, backup, connect, destroy, eject, graph, import, load, ownership, plan, rehearse, repair,
     replace, restart, restore, sandbox, status, unlock,
 };
 use super::input::verbosity::Verbosity;
@@ -96,6 +96,9 @@ pub(super) enum CliCommand {
     /// Stop managing objects that the stack no longer declares (changes only labels)
     #[command(after_help = ownership::FORGET_EXAMPLES)]
     Forget(ownership::ForgetOptions),
+    /// Write a stack that describes a database that Helm, an operator or plain manifests run
+    #[command(after_help = import::EXAMPLES)]
+    Import(import::ImportOptions),
     /// Write plain manifests and stop managing the whole stack, leaving the databases running
     #[command(after_help = eject::EXAMPLES)]
     Eject(eject::EjectOptions),
@@ -199,6 +202,7 @@ impl CliCommand {
             Self::Status(options) => options.json,
             Self::Version(options) => options.json,
             Self::Graph(_)
+            | Self::Import(_)
             | Self::Init(_)
             | Self::Fmt(_)
             | Self::Explain(_)

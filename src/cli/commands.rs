@@ -6,6 +6,7 @@ pub(super) mod connect;
 pub(crate) mod destroy;
 pub(crate) mod eject;
 pub(crate) mod graph;
+pub(crate) mod import;
 pub(crate) mod load;
 pub(crate) mod maintenance;
 pub(crate) mod ownership;

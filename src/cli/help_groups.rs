@@ -10,7 +10,10 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Access and monitoring", &["connect", "rbac", "images", "alerts", "dashboard"]),
     (
         "Stack files and state",
-        &["validate", "fmt", "explain", "show", "schema", "docs", "adopt", "forget", "eject"],
+        &[
+            "validate", "fmt", "explain", "show", "schema", "docs", "import", "adopt", "forget",
+            "eject",
+        ],
     ),
     ("Testing", &["rehearse", "graph", "load", "sandbox"]),
 ];

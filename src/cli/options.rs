@@ -35,6 +35,7 @@ Confirm a change that is otherwise refused. Can be repeated.
 - cluster.NAME.database.NAME.replicas: keep fewer replicas
 - cluster.NAME.database.NAME.overwrite: restore over a database
 - cluster.NAME.incomplete-restore: admit clients anyway
+- helm/RELEASE, operator/NAME: take over an imported cluster
 - backup.NAME: skip the backup before a risky step
 - cluster.NAME.unclean-stop: move replicas after an unclean stop
 - cluster.NAME.same-node: place replicas on fewer nodes

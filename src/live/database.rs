@@ -322,8 +322,12 @@ mod tests {
                 let http = http::HttpConnection::connect(line).await.expect("a connection");
                 api.idle
                     .put("uid", IdleConnection { http, forwards: stream::PortForwards::default() });
-                let pod =
-                    Transport::Pod { name: "a-0".to_owned(), uid: "uid".to_owned(), served: None };
+                let pod = Transport::Pod {
+                    name: "a-0".to_owned(),
+                    uid: "uid".to_owned(),
+                    served: None,
+                    container: None,
+                };
                 let view = view_via_transports(&api, &scope(None), vec![pod]).await;
                 assert!(format!("{view:?}").contains("a-0: forwarding port 18080"), "{view:?}");
                 assert_eq!(*log.borrow(), ["GET /api/v1/namespaces/tsdb/pods/a-0/portforward"]);

@@ -5,7 +5,7 @@ pub(super) mod detached;
 
 use std::time::Duration;
 
-use db_engine::engine::{CommandOutput, PodCommand};
+use db_engine::engine::CommandOutput;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
 use kube::Api;
@@ -71,20 +71,12 @@ pub(crate) async fn exec(
 /// The limit for each output stream of a command, in bytes.
 const MAX_OUTPUT_BYTES: u64 = 16 << 20;
 
-/// Runs a command in a pod to completion, and returns its output and exit code.
+/// Runs a command in a pod to completion, and returns its output and exit code. The command must read exactly its `input`,
+/// because not every API server can signal the end of the input.
 ///
 /// # Errors
 /// The reason why the result is unknown, without a final period.
-pub(super) async fn run(
-    api: &ApiClient,
-    pod: (&str, &str),
-    command: &PodCommand,
-) -> Result<CommandOutput, String> {
-    run_argv(api, pod, (command.container, &command.argv), "").await
-}
-
-/// Like [`run`]. The command must read exactly its `input`, because not every API server can signal the end of the input.
-async fn run_argv(
+pub(super) async fn run_argv(
     api: &ApiClient,
     (namespace, pod): (&str, &str),
     (container, argv): (&str, &[String]),
@@ -178,6 +170,7 @@ fn exec_error(
 
 #[cfg(test)]
 mod tests {
+    use db_engine::engine::PodCommand;
     use serde_json::json;
 
     use super::*;
@@ -246,8 +239,9 @@ mod tests {
                 argv: vec!["true".to_owned()],
                 parse_response: |_| Err(String::new()),
             };
-            let first = run(&api, ("tsdb", "a-0"), &command).await;
-            (first, run(&api, ("tsdb", "a-1"), &command).await)
+            let first =
+                run_argv(&api, ("tsdb", "a-0"), (command.container, &command.argv), "").await;
+            (first, run_argv(&api, ("tsdb", "a-1"), (command.container, &command.argv), "").await)
         };
         let (first, second) = tokio::task::LocalSet::new().run_until(results).await;
         assert_eq!(first, second);

@@ -225,7 +225,7 @@ impl LifecycleRun<'_> {
         }
         for (object, live) in left {
             let uid = live.text("/metadata/uid").ok_or("an object has no uid")?.to_owned();
-            self.live.perform(&Action::Delete { object, uid }).await?;
+            self.live.perform(&Action::delete(object, uid)).await?;
         }
         Ok(std::fs::remove_file(&self.file)?)
     }

@@ -114,7 +114,7 @@ fn hostile_plan(text: &str) -> Plan {
     let step = plan.steps.values().next().cloned().expect("a first plan has steps");
     let until =
         Until::Joined { cluster: owned(), addresses: BTreeSet::from([owned()]), leaderless: None };
-    let action = Action::Delete { object: key(text), uid: owned() };
+    let action = Action::delete(key(text), owned());
     let (title, because, after) = (owned(), owned(), BTreeSet::new());
     let step = Step { action, title, because, after, until, ..step };
     plan.steps = BTreeMap::from([(StepId(format!("delete/{text}")), step)]);

@@ -394,7 +394,7 @@ fn world(bytes: &[u8]) {
 }
 
 fn assert_deletes_only_owned(action: &Action, observed: &Observed) {
-    let Action::Delete { object, uid } = action else { return };
+    let Action::Delete { object, uid, .. } = action else { return };
     let live = observed.objects.get(object).expect("the object to delete exists");
     assert_eq!(live.uid(), uid, "{object}");
     let owner = live.label(LABEL_STACK);

@@ -201,7 +201,7 @@ fn step_rejects_replaced_object() {
     let delete = |uid: &str| {
         let uid = uid.to_owned();
         let expect = Expect::Unchanged { object: set(), uid: uid.clone(), digest: String::new() };
-        step_expecting(expect, Action::Delete { object: set(), uid })
+        step_expecting(expect, Action::delete(set(), uid))
     };
     let mut observed = rolled_out(1);
     change(&mut observed, Kind::StatefulSet, "hot", |set| set["metadata"]["uid"] = json!("7"));

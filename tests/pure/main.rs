@@ -10,6 +10,8 @@ mod fuzzed;
 mod golden_file;
 mod hostile;
 mod language;
+#[path = "../layouts/install.rs"]
+mod layouts;
 mod modules;
 mod planner;
 mod permissions;

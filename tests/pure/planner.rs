@@ -27,6 +27,7 @@ mod required_permissions;
 mod volume_expansion;
 mod half_deleted;
 mod identity;
+mod import;
 mod status_advice;
 mod interrupted;
 mod kaiwudb_pools;

@@ -79,7 +79,7 @@ fn update(
 
 fn delete(sandbox: &Sandbox, object: &ObjectKey) {
     let uid = live(sandbox, object).expect("nothing to delete").uid().to_owned();
-    run_now(sandbox.perform(&Action::Delete { object: object.clone(), uid })).unwrap();
+    run_now(sandbox.perform(&Action::delete(object.clone(), uid))).unwrap();
 }
 
 fn preview(sandbox: &Sandbox, object: &ObjectKey, manifest: Value, force: bool) -> Preview {

@@ -3,6 +3,9 @@
 
 mod backups;
 mod dnodes;
+mod imports;
+#[path = "../layouts/install.rs"]
+mod layouts;
 mod maintenance;
 mod mistaken;
 mod rows;

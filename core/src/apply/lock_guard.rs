@@ -289,7 +289,7 @@ impl LockGuard<'_> {
             && lease.version() == version
         {
             let uid = lease.uid().to_owned();
-            match self.world.perform(&Action::Delete { object: key, uid }).await {
+            match self.world.perform(&Action::delete(key, uid)).await {
                 // A pending deletion could remove the next holder's lock, so let the Lease expire instead of releasing it.
                 Ok(_) | Err(WriteError::Unknown(_)) => return,
                 Err(WriteError::Denied(_) | WriteError::Busy(_) | WriteError::Stale(_)) => {}

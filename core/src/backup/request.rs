@@ -9,10 +9,13 @@ use db_engine::engine::CommandOutput;
 use super::worker::WorkerCommand;
 use crate::k8s::object::ObjectKey;
 use crate::observed::DatabaseScope;
+use db_engine::statement::{Answer, Statement};
 
 /// A request that may take hours. Dropping its future abandons it.
 #[derive(Clone, Copy, Debug)]
 pub enum DataRequest<'a> {
+    /// Sends one query to any member.
+    Query(&'a DatabaseScope, &'a Statement),
     Definitions(&'a DatabaseScope),
     TimeBounds(&'a DatabaseScope, &'a DatabaseDefinition),
     Fingerprint(&'a DatabaseScope, &'a DatabaseDefinition, TimeRange),
@@ -25,6 +28,7 @@ pub enum DataRequest<'a> {
 /// The response to the [`DataRequest`] of the same name.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DataResponse {
+    Query(Answer),
     Definitions(Definitions),
     TimeBounds(Option<TimeRange>),
     Fingerprint(Fingerprint),

@@ -9,8 +9,8 @@ use sha2::{Digest as _, Sha256};
 use crate::k8s::fields::hex;
 use crate::stack::addresses::ResourceAddress;
 use crate::stack::{
-    AllowedSources, BackupSpec, Cluster, LocalVolume, PrepareMode, RequestedOperation, Stack, Tier,
-    TierKind, TlsSource,
+    AllowedSources, BackupSpec, Cluster, LocalVolume, Pool, PrepareMode, RequestedOperation, Stack,
+    Tier, TierKind, TlsSource,
 };
 
 /// Returns the stack that restores the backup `id`, or the newest backup, into a copy of `cluster`.
@@ -44,6 +44,12 @@ pub fn stack(
         metrics: None,
         network_policy: cluster.network_policy.as_ref().map(|_| AllowedSources::default()),
         restore: Some(backup.source(&original.name, id)),
+        inherited: Default::default(),
+        pools: cluster
+            .pools
+            .iter()
+            .map(|(name, pool)| (name.clone(), Pool { inherited: None, ..pool.clone() }))
+            .collect(),
         ..cluster.clone()
     };
     Ok(Stack {

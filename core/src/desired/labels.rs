@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::inventory::apply_set_id;
 use crate::k8s::object::{
     FIELD_MANAGER, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_MANAGED_BY, LABEL_PART_OF, LABEL_POOL,
-    LABEL_SERVES, LABEL_STACK, LABEL_TASK, LABEL_TIER, Labels,
+    LABEL_SERVES, LABEL_STACK, LABEL_TASK, LABEL_TIER, Labels, text_map,
 };
 use crate::k8s::views::ObjectView;
 use crate::stack::{Cluster, Pool, Stack};
@@ -106,9 +106,7 @@ pub fn domain_title(domain: &str) -> &str {
 }
 
 pub fn from_manifest(manifest: &Value) -> Labels {
-    let labels = ObjectView(manifest).labels().and_then(Value::as_object);
-    let labels = labels.into_iter().flatten();
-    labels.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect()
+    text_map(ObjectView(manifest).labels())
 }
 
 pub fn tier_of(manifest: &Value) -> Option<&str> {

@@ -29,7 +29,15 @@ pub fn addresses(stack: &Stack, cluster: &Cluster, pool: &Pool) -> BTreeSet<Stri
 }
 
 pub fn workload(stack: &Stack, cluster: &Cluster, pool: &Pool) -> Workload {
-    driver(cluster.engine).workload(&spec(stack, cluster), &pool_spec(stack, cluster, pool))
+    workload_for(&spec(stack, cluster), stack, cluster, pool)
+}
+
+pub fn workload_for(spec: &ClusterSpec, stack: &Stack, cluster: &Cluster, pool: &Pool) -> Workload {
+    let workload = driver(cluster.engine).workload(spec, &pool_spec(stack, cluster, pool));
+    match stack.names.inherited(&cluster.name) {
+        Some(inherited) => workload.with_ports(&inherited.ports()),
+        None => workload,
+    }
 }
 
 pub fn pool_spec(stack: &Stack, cluster: &Cluster, pool: &Pool) -> PoolSpec {
@@ -48,8 +56,9 @@ pub fn pool_spec(stack: &Stack, cluster: &Cluster, pool: &Pool) -> PoolSpec {
 
 pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
     let seed = cluster.bootstrap_pool().map_or("", |pool| &pool.name);
+    let inherited = stack.names.inherited(&cluster.name).and_then(|it| it.cluster_name.as_ref());
     ClusterSpec {
-        name: cluster.name.clone(),
+        name: inherited.unwrap_or(&cluster.name).clone(),
         version: cluster.version.clone(),
         schema_replication: cluster.schema_replication,
         data_replication: cluster.data_replication,
@@ -105,6 +114,14 @@ pub fn database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
         secret_settings: secret_settings::for_statements(cluster),
         has_custom_names: stack.names.has_custom_names(&cluster.name),
     }
+}
+
+/// Like [`database`], for a cluster whose pods do not have tsinfra's labels yet.
+pub fn foreign_database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
+    let serving = cluster.pools.values().filter(|pool| pool.role != Role::Control);
+    let names = serving.map(|pool| stack.pool_names(cluster, pool)).find(|it| it.is_inherited);
+    let own = database(stack, cluster);
+    DatabaseScope { labels: names.map_or(own.labels.clone(), |it| it.selector.clone()), ..own }
 }
 
 pub fn databases(stack: &Stack) -> Vec<DatabaseScope> {

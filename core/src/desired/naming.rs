@@ -272,12 +272,14 @@ fn check_object_names(
         original.clusters.keys().map(|name| (name.clone(), ResourceAddress::cluster(name)));
     let pools = original.clusters.iter().flat_map(|(cluster, it)| {
         it.pools.keys().flat_map(move |pool| {
-            let ResourceNames { stateful_set, service, .. } =
+            let ResourceNames { stateful_set, service, is_inherited, .. } =
                 names.for_pool(&stack.name, cluster, pool).into_owned();
             // A StatefulSet can share the name of its cluster's client Service.
             let set = Some(stateful_set).filter(|set| *set != service && set != cluster);
             set.into_iter()
                 .chain([service])
+                // Validation checks the inherited names, and inherited pools can share a Service.
+                .filter(move |_| !is_inherited)
                 .map(move |name| (name, ResourceAddress::pool(cluster, pool)))
         })
     });

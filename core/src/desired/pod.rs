@@ -1,6 +1,7 @@
 //! Builds a pool's pod template from the database engine's container settings and the user's pod settings.
 
 pub(super) mod capabilities;
+mod data_check;
 pub mod images;
 pub(super) mod patch;
 
@@ -58,8 +59,11 @@ pub fn template(
     // `json!` copies its arguments, so large values are moved in afterwards.
     spec["containers"] = vec![container(cluster, pool, &names, workload)].into();
     spec["volumes"] = volumes(stack, cluster, workload).into();
-    if let Some(init) = init_container(cluster, pool, &names, workload) {
-        spec["initContainers"] = vec![init].into();
+    let check = data_check::container(stack, (cluster, pool), &names, workload);
+    let first: Vec<Value> =
+        check.into_iter().chain(init_container(cluster, pool, &names, workload)).collect();
+    if !first.is_empty() {
+        spec["initContainers"] = first.into();
     }
     place(&mut spec, cluster, pool);
     Value::from_iter([("metadata", metadata), ("spec", spec)])
@@ -196,8 +200,12 @@ fn container(cluster: &Cluster, pool: &Pool, names: &ResourceNames, workload: &W
 }
 
 fn claim_mount(names: &ResourceNames, dir: &PersistentDir) -> Value {
-    let sub_path = names.data_paths.get(dir.mount_path).map_or(dir.sub_path, String::as_str);
-    json!({ "name": names.claim_template(dir.content), "mountPath": dir.mount_path, "subPath": sub_path })
+    let mut mount =
+        json!({ "name": names.claim_template(dir.content), "mountPath": dir.mount_path });
+    if !names.sub_path(dir).is_empty() {
+        mount["subPath"] = json!(names.sub_path(dir));
+    }
+    mount
 }
 
 fn init_container(

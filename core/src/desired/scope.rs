@@ -19,9 +19,9 @@ pub fn scope(stack: &Stack) -> ReadScope {
         |kind| kind.listing == KindListing::Labeled,
     );
     let mut gets = vec![ObjectKey::cluster_scoped(Kind::Namespace, &stack.namespace)];
-    for tier in stack.storage.values() {
-        gets.push(ObjectKey::cluster_scoped(Kind::StorageClass, stack.storage_class(tier)));
-    }
+    let classes =
+        stack.storage.values().map(|tier| stack.storage_class(tier)).filter(|it| !it.is_empty());
+    gets.extend(classes.map(|name| ObjectKey::cluster_scoped(Kind::StorageClass, name)));
     gets.extend(stack.clusters.values().filter_map(|cluster| certificates::key(stack, cluster)));
     for key_of in [network_policy::key, metrics::key, members::password::key] {
         gets.extend(stack.clusters.values().filter_map(|cluster| key_of(stack, cluster)));
@@ -49,8 +49,14 @@ pub fn scope(stack: &Stack) -> ReadScope {
 
 /// True if Nodes need an extra read: the stack uses node-bound volumes but has no local tier, so Nodes were not listed.
 pub fn needs_nodes(stack: &Stack, observed: &Observed) -> bool {
-    let is_ours = |claim: &LiveObject| claim.label(LABEL_STACK) == Some(&stack.name);
-    let claims = observed.of_kind(Kind::PersistentVolumeClaim).filter(|(_, claim)| is_ours(claim));
+    let is_inherited = |claim: &ObjectKey| {
+        stack.names.set_of_claim(claim).is_some_and(|set| stack.names.is_inherited(&set.name))
+    };
+    let is_ours = |key: &ObjectKey, claim: &LiveObject| {
+        claim.label(LABEL_STACK) == Some(&stack.name) || is_inherited(key)
+    };
+    let claims =
+        observed.of_kind(Kind::PersistentVolumeClaim).filter(|(key, claim)| is_ours(key, claim));
     let mut nodes = claims.filter_map(|(key, _)| storage::node_of_claim(observed, key));
     !stack.storage.values().any(Tier::is_local) && nodes.next().is_some()
 }
@@ -73,8 +79,9 @@ pub fn volumes(
         claim.label(LABEL_STACK) == Some(&stack.name)
             && claim.label(LABEL_CLUSTER).is_some_and(is_deleted)
     });
-    let named =
-        |kind: Kind, name: Option<&str>| name.map(|name| ObjectKey::cluster_scoped(kind, name));
+    let named = |kind: Kind, name: Option<&str>| {
+        name.filter(|it| !it.is_empty()).map(|name| ObjectKey::cluster_scoped(kind, name))
+    };
     let referenced = claims.flat_map(|(_, claim)| {
         let volume = named(Kind::PersistentVolume, claim.as_claim().volume_name());
         let class = named(Kind::StorageClass, claim.as_claim().class_name());

@@ -1,6 +1,7 @@
 //! A cluster's Services, and the other objects that concern connections to its members.
 
 pub mod blocked;
+mod inherited;
 pub mod metrics;
 pub mod network_policy;
 
@@ -20,6 +21,7 @@ pub fn objects(stack: &Stack, cluster: &Cluster) -> BTreeMap<ObjectKey, DesiredO
     for pool in cluster.pools.values() {
         objects.extend([governing_service(stack, cluster, pool)]);
     }
+    objects.extend(inherited::objects(stack, cluster));
     objects.extend(client_service(stack, cluster));
     objects.extend(network_policy::object(stack, cluster));
     objects.extend(metrics::pod_monitor(stack, cluster));
@@ -61,6 +63,10 @@ fn governing_service(stack: &Stack, cluster: &Cluster, pool: &Pool) -> (ObjectKe
 fn client_service(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, DesiredObject)> {
     let ports = members::client_protocols(stack, cluster);
     let mut service_ports: Vec<Value> = ports.iter().map(|(_, port)| service_port(port)).collect();
+    // Pods that have not restarted since their import have different port names.
+    if stack.names.inherited(&cluster.name).is_some() {
+        service_ports.iter_mut().for_each(|port| port["targetPort"] = port["port"].clone());
+    }
     let first = service_ports.first_mut()?;
     let kind = match cluster.expose.kind {
         ExposeKind::ClusterIp => "ClusterIP",

@@ -29,8 +29,7 @@ pub fn object(
     let key = stack.stateful_set(&cluster.name, &pool.name);
     let durability = durability::for_pool(stack, observed, cluster, &key);
     let spec = ClusterSpec { durability, ..members::spec(stack, cluster) };
-    let workload =
-        driver(cluster.engine).workload(&spec, &members::pool_spec(stack, cluster, pool));
+    let workload = members::workload_for(&spec, stack, cluster, pool);
     let spread = spread::when_unsatisfiable(stack, observed, (pool, &key), hosts);
     let mut template = pod::template(stack, cluster, pool, &workload, spread);
     seed::add_cluster_id(&mut template, stack, cluster);

@@ -33,7 +33,9 @@ pub fn objects(
 /// name.
 pub fn foreign_class(tier: &Tier) -> Option<(String, (Reclaim, String))> {
     match &tier.kind {
-        TierKind::CsiClass { class } => Some((class.clone(), (tier.reclaim, tier.name.clone()))),
+        TierKind::CsiClass { class } if !class.is_empty() => {
+            Some((class.clone(), (tier.reclaim, tier.name.clone())))
+        }
         _ => None,
     }
 }

@@ -33,6 +33,8 @@ pub const LABEL_DOMAIN: &str = "tsinfra.dev/quorum-domain";
 pub const LABEL_SERVES: &str = "tsinfra.dev/serves-clients";
 /// Label of a StatefulSet that `tsinfra stop` scales to zero: the number of members that `tsinfra start` restores.
 pub const LABEL_STOPPED: &str = "tsinfra.dev/stopped";
+/// Marks a pod that another tool created, and that has not restarted since its import.
+pub const LABEL_INHERITED: &str = "tsinfra.dev/inherited";
 pub const LABEL_MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// Annotation: `true` while the cluster's data is protected from deletion.
 pub const ANNOTATION_PROTECT: &str = "tsinfra.dev/protect";
@@ -229,4 +231,10 @@ pub fn at<'a>(value: &'a Value, pointer: &str) -> Option<&'a Value> {
             None => return Some(value),
         }
     }
+}
+
+/// Returns the string fields of a JSON object, such as an object's labels.
+pub fn text_map(object: Option<&Value>) -> Labels {
+    let fields = object.and_then(Value::as_object).into_iter().flatten();
+    fields.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect()
 }

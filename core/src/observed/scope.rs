@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::cluster::EngineKind;
+use db_engine::cluster::{EngineKind, Role};
 use db_engine::engine::Topology;
 use db_engine::secret::SecretKey;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::k8s::kinds::KindInfo;
-use crate::k8s::object::{Kind, LABEL_STACK, Labels, ObjectKey};
+use crate::k8s::object::{Kind, LABEL_DOMAIN, LABEL_INHERITED, LABEL_STACK, Labels, ObjectKey};
 use crate::k8s::views::PodView;
 use crate::names::{self, NameIndex};
 
@@ -121,8 +121,15 @@ impl DatabaseScope {
         ObjectKey::namespaced(Kind::Pod, &self.namespace, prefix)
     }
 
-    /// True if a pod declares the port on which tsinfra queries the database, or if it declares no ports at all.
+    /// True if a pod declares the port on which tsinfra queries the database, or if it declares no ports at all. The pods of another
+    /// tool need not declare the ports that they serve.
     pub fn has_query_port(&self, pod: &Value) -> bool {
+        let label = |name: &str| PodView(pod).metadata().label(name);
+        if self.has_custom_names
+            && (label(LABEL_STACK).is_none() || label(LABEL_INHERITED).is_some())
+        {
+            return label(LABEL_DOMAIN) != Some(Role::Control.as_str());
+        }
         let mut ports = PodView(pod).containers().flat_map(|it| it.ports()).peekable();
         ports.peek().is_none() || ports.any(|port| port["containerPort"] == self.port)
     }

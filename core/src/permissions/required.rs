@@ -68,6 +68,7 @@ impl PermissionCollector {
             Action::Create { object, .. } => self.add_verbs(object, &["create"]),
             Action::Update { object, .. }
             | Action::Relabel { object, .. }
+            | Action::TakeOver { object, .. }
             | Action::Scale { object, .. }
             | Action::Expand { claim: object, .. }
             | Action::Hold { volume: object, .. }
@@ -75,6 +76,10 @@ impl PermissionCollector {
             | Action::Reserve { volume: object, .. }
             | Action::Purge { volume: object, .. }
             | Action::ResumeJob { job: object, .. } => self.add_verbs(object, &["get", "patch"]),
+            Action::Delete { object, shutdown: Some(_), .. } => {
+                self.add_verbs(object, &["get", "delete"]);
+                self.add_exec(object.namespace.as_deref().unwrap_or_default());
+            }
             Action::Delete { object, .. } | Action::ForceDeletePod { pod: object, .. } => {
                 self.add_verbs(object, &["delete"]);
             }

@@ -163,9 +163,10 @@ impl RuleCondition {
             }
             Self::GeneratesPasswords => cluster(|it| it.generates_password),
             Self::RunsCommands => cluster(|it| driver(it.engine).info().runs_commands),
-            Self::RestartsProcesses => {
-                cluster(|it| driver(it.engine).info().restart_command.is_some())
-            }
+            Self::RestartsProcesses => cluster(|it| {
+                driver(it.engine).info().restart_command.is_some()
+                    || it.pools.values().any(|pool| pool.inherited.is_some())
+            }),
             Self::Repairs => cluster(|it| {
                 let info = driver(it.engine).info();
                 info.replication.zip(info.durability_setting).is_some_and(|(engine, setting)| {

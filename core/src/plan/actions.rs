@@ -1,5 +1,6 @@
 //! The precondition checks and patches for the actions of plan steps, shared by the real and the simulated Kubernetes backend.
 
+pub mod takeover;
 pub mod update;
 pub mod expansion;
 pub mod job;

@@ -43,6 +43,7 @@ impl Step {
             | Action::SetReclaim { .. }
             | Action::Reserve { .. }
             | Action::Relabel { .. }
+            | Action::TakeOver { .. }
             | Action::ResumeJob { .. }
             | Action::Expand { .. }
             | Action::Scale { .. }

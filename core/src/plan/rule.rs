@@ -64,6 +64,8 @@ rules! {
     Identity = "identity",
     /// A field or setting cannot change after the object or cluster is created.
     Immutable = "immutable",
+    /// A cluster that another tool created cannot be taken over now.
+    Import = "import",
     /// Members would start with only part of their retained data, because a PVC or a pool is missing.
     KeptClaims = "kept-claims",
     /// An object that the plan needs is being deleted.

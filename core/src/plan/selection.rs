@@ -504,7 +504,7 @@ fn is_performed(steps: &BTreeMap<StepId, Step>, key: &ObjectKey, change: &Change
             matches!(change.operation, ChangeOperation::Delete | ChangeOperation::Recycle)
                 && object == key
         }
-        Action::Relabel { object, .. } => {
+        Action::Relabel { object, .. } | Action::TakeOver { object, .. } => {
             matches!(change.operation, ChangeOperation::Adopt | ChangeOperation::Forget)
                 && object == key
         }

@@ -11,7 +11,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use action::Action;
+pub use action::{Action, ForeignShutdown};
 pub use expect::Expect;
 pub use name::{MemberFilter, StepName};
 pub use replicas::{GroupSelection, GroupSelector};

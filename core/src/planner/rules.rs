@@ -37,6 +37,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(shape::check_names),
     Check::Stack(shape::check),
     Check::Cluster(objects::unmanaged::warn_second_cluster),
+    Check::Cluster(objects::takeover::check_recorded),
     Check::Stack(state_size::check),
     Check::Cluster(network::warn_new_policy),
     Check::Pool(objects::pod_patch::check),

@@ -60,6 +60,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             | Action::Reserve { .. }
             | Action::ForceDeletePod { .. }
             | Action::Relabel { .. }
+            | Action::TakeOver { .. }
             | Action::Execute { .. }
             | Action::ResumeJob { .. }
             | Action::DeleteCompletedJob { .. }
@@ -188,6 +189,7 @@ pub fn current(input: &PlanInput<'_>) -> Inventory {
     let found = input.observed.inventory.clone();
     let mut inventory = found.unwrap_or_else(|| Inventory::new(&stack.name, &stack.namespace));
     inventory.names = input.naming.previous.clone();
+    inventory.pools = stack.names.clone();
     let stranded = stranded::volumes(input).into_iter().filter(|it| it.has_data(input));
     inventory.stranded_volumes = stranded.map(|it| it.key.name.clone()).collect();
     inventory

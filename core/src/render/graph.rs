@@ -37,6 +37,7 @@ fn colour(step: &Step) -> &'static str {
         | Action::SetReclaim { .. }
         | Action::Reserve { .. }
         | Action::Relabel { .. }
+        | Action::TakeOver { .. }
         | Action::Execute { .. }
         | Action::Backup(_)
         | Action::Expand { .. }

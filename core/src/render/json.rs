@@ -127,6 +127,7 @@ fn step(id: &StepId, step: &Step) -> Value {
             Action::Delete { .. } | Action::DeleteEmptySet { .. } => "delete",
             Action::Hold { .. } => "hold",
             Action::Relabel { .. } => "relabel",
+            Action::TakeOver { .. } => "take_over",
             Action::ForceDeletePod { .. } => "abandon",
             Action::Restart { .. } => "restart",
             Action::Purge { .. } => "purge",

@@ -1,5 +1,7 @@
 //! Formats every setting of a stack as text, with defaults filled in.
 
+pub mod import;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 

@@ -7,6 +7,7 @@ mod separate_volumes;
 mod exposure;
 pub mod known_settings;
 pub mod members;
+mod inherited;
 mod metrics;
 mod modules;
 mod moved;
@@ -60,6 +61,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
 
 fn check_all(stack: &Stack, findings: &mut ErrorLog) {
     names::check(stack, findings);
+    inherited::check(stack, findings);
     volumes::check(stack, findings);
     separate_volumes::check(stack, findings);
     members::check(stack, findings);

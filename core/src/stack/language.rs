@@ -7,6 +7,7 @@ pub(super) mod backup;
 pub(super) mod cluster;
 pub(super) mod engine;
 pub(super) mod helm;
+pub(super) mod inherited;
 mod key;
 mod lookup;
 pub(super) mod module;

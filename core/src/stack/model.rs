@@ -2,6 +2,8 @@
 
 pub(super) mod backup;
 
+pub(super) mod inherited;
+
 pub(super) mod network;
 
 mod tls;
@@ -316,6 +318,7 @@ pub struct Cluster {
     pub network_policy: Option<network::AllowedSources>,
     /// The backup from which the cluster starts, if it is new.
     pub restore: Option<backup::RestoreSource>,
+    pub inherited: inherited::InheritedCluster,
 }
 
 /// A kind of failure domain.
@@ -432,6 +435,7 @@ pub struct Pool {
     pub grace_seconds: i64,
     /// The timeout for one member to become ready, in seconds.
     pub ready_within_seconds: u64,
+    pub inherited: Option<inherited::InheritedPool>,
 }
 
 /// The requests and limits of a member that differ from the short form of `resources`, in which requests equal limits.

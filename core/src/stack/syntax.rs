@@ -6,6 +6,7 @@
 mod backup;
 mod cluster;
 mod identity;
+mod inherited;
 mod moved;
 mod engine_tables;
 mod recovery;

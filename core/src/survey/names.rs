@@ -2,13 +2,23 @@
 
 use crate::desired::naming::renames;
 use crate::k8s::object::{Kind, LABEL_STACK};
+use crate::names::NameIndex;
 use crate::observed::{ListRequest, Observed, ReadScope};
 use crate::stack::Stack;
 use crate::world::{ReadError, World};
 
 /// The stack with the names that a first apply would use, derived from the file alone.
 pub fn with_initial_names(stack: &Stack) -> Stack {
-    stack.with_original_names(&renames(stack, &Observed::default()).current)
+    let original = stack.with_original_names(&renames(stack, &Observed::default()).current);
+    Stack { names: in_effect(&original, &Observed::default()), ..original }
+}
+
+/// Returns the object names in the state, and the inherited names of the clusters that the state lacks.
+pub(super) fn in_effect(stack: &Stack, observed: &Observed) -> NameIndex {
+    let is_new = |cluster: &str| {
+        observed.inventory.as_ref().is_none_or(|it| !it.clusters.contains_key(cluster))
+    };
+    stack.with_inherited_names(observed.names(), is_new)
 }
 
 /// The stack with the names its clusters were created with. Reads only the inventory and the StatefulSets, so it needs neither
@@ -23,5 +33,5 @@ pub async fn with_original_names(world: &dyn World, stack: &Stack) -> Result<Sta
     let observed =
         world.observe(&ReadScope { lists: vec![sets], inventory, ..ReadScope::default() }).await?;
     let original = stack.with_original_names(&renames(stack, &observed).current);
-    Ok(Stack { names: observed.names().clone(), ..original })
+    Ok(Stack { names: in_effect(&original, &observed), ..original })
 }

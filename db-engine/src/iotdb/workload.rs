@@ -20,6 +20,7 @@
 //!   mounts `/iotdb/ext` in the same way.
 
 mod access;
+mod import;
 mod start;
 pub(super) mod tls;
 

@@ -5,6 +5,7 @@
 //! The layout of the certificate directory is from `pkg/security/certificate_loader.go` of KWDB/KWDB at a5c90efc.
 
 mod access;
+mod import;
 
 use crate::cluster::{ClusterSpec, PoolSpec, Role, VolumeContent};
 use crate::kaiwudb::compute::LOCALITY;

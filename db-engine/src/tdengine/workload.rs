@@ -10,6 +10,7 @@
 //!   settings of an existing cluster ([`globals`]).
 
 mod access;
+mod import;
 
 use std::collections::BTreeMap;
 
@@ -35,6 +36,7 @@ pub const FIRST_ENDPOINT: &str = "TAOS_FIRST_EP";
 /// The environment variable for the ID of an existing cluster. If it is set, the start script never bootstraps.
 pub const CLUSTER_ID: &str = "TSINFRA_CLUSTER_ID";
 
+const DATA_DIR: &str = "/var/lib/taos";
 const LOG_DIR: &str = "/var/log/taos";
 
 /// The pod's termination grace period in seconds. A recorded shutdown took up to 6 s with only a few kilobytes of data.
@@ -63,7 +65,7 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         persistent_dirs: vec![PersistentDir {
             content: VolumeContent::Data,
             sub_path: "data",
-            mount_path: "/var/lib/taos",
+            mount_path: DATA_DIR,
         }],
         scratch_dirs: vec![("logs", LOG_DIR)],
         certificates: None,

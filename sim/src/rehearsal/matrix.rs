@@ -40,12 +40,18 @@ pub struct TrialOperation {
 /// The lifecycle operations that the stack's engine and storage support. Expansion and pool migration require CSI volumes, and
 /// member replacement requires local volumes.
 pub async fn operations(name: &str, stack: &Stack) -> Vec<TrialOperation> {
+    operations_in(name, stack, initial_world(stack)).await
+}
+
+/// Like [`operations`], starting from a simulated cluster that may already run the database that the stack imports.
+pub async fn operations_in(name: &str, stack: &Stack, empty: SimCluster) -> Vec<TrialOperation> {
     let consents: Vec<String> =
         stack.clusters.keys().map(|cluster| format!("cluster.{cluster}")).collect();
-    let empty = initial_world(stack);
     let created = with_data(after_apply(&empty, stack).await);
     let wider = changed(stack, scale_out);
-    let grown = with_data(after_apply(&empty, &wider).await);
+    let is_imported =
+        stack.clusters.values().flat_map(|it| it.pools.values()).any(|it| it.inherited.is_some());
+    let grown = with_data(after_apply(if is_imported { &created } else { &empty }, &wider).await);
     let narrower = changed(&wider, scale_in);
     let lighter = changed(stack, change_resources);
     let newer = changed(stack, upgrade);

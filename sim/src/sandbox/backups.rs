@@ -29,6 +29,10 @@ impl Sandbox {
 
     /// Executes a request whose transfer is complete.
     pub(crate) fn serve(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
+        if let DataRequest::Query(scope, statement) = *request {
+            return super::databases::query(&self.cluster.borrow(), scope, statement)
+                .map(DataResponse::Query);
+        }
         if self.is_read_only {
             return Err("the sandbox was opened read-only".to_owned());
         }
@@ -38,7 +42,8 @@ impl Sandbox {
             DataRequest::Worker(pod, command) => {
                 restic::run(&mut cluster, pod, command).map(DataResponse::Worker)
             }
-            DataRequest::Definitions(scope)
+            DataRequest::Query(scope, _)
+            | DataRequest::Definitions(scope)
             | DataRequest::TimeBounds(scope, _)
             | DataRequest::Fingerprint(scope, ..)
             | DataRequest::Operate(scope, ..) => {

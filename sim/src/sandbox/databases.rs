@@ -57,7 +57,9 @@ pub(super) fn member_address(key: &ObjectKey, pod: &Value) -> Option<(String, St
     let address = variable(&all, kind.address_variable())?;
     let label =
         object::at(pod, "/metadata/labels").and_then(|labels| labels.get(LABEL_CLUSTER)?.as_str());
-    let from_env = || variable(&all, "cluster_name").unwrap_or_default();
+    // The pods of another tool get the name that `tsinfra import` gives their cluster.
+    let from_env =
+        || variable(&all, "cluster_name").unwrap_or_else(|| kind.engine().as_str().to_owned());
     let cluster = label.map_or_else(from_env, str::to_owned);
     Some((format!("{}/{cluster}", key.namespace.as_deref().unwrap_or_default()), address))
 }
@@ -69,6 +71,10 @@ fn pod_process(pod: &Value) -> Option<DatabaseProcess> {
     let env = environment(all.map(|(name, value)| (name.to_owned(), value.to_owned())));
     let (address, image) =
         (env.get(kind.address_variable())?.clone(), text(container, "/image").to_owned());
+    let image = match image.strip_suffix(":latest") {
+        Some(repository) => format!("{repository}:{}", driver(kind.engine()).info().newest_release),
+        None => image,
+    };
     Some(DatabaseProcess { kind, address, data: String::new(), image, env })
 }
 
@@ -250,6 +256,25 @@ fn run_statements(
         }
     }
     Some(responses)
+}
+
+/// Sends a query to the first pod that responds.
+pub(super) fn query(
+    cluster: &SimCluster,
+    scope: &DatabaseScope,
+    statement: &Statement,
+) -> Result<Answer, String> {
+    let answer = queryable_pods(cluster, scope).find_map(|(key, pod)| {
+        let (name, address) = member_address(key, pod)?;
+        run_statements(
+            cluster,
+            (driver(scope.engine), &name),
+            &address,
+            std::slice::from_ref(statement),
+        )?
+        .pop()
+    });
+    answer.ok_or_else(|| "no member responds".to_owned())
 }
 
 /// Queries the replica placement of a database with a known topology, through the first pod that responds.

@@ -84,13 +84,7 @@ pub(crate) fn run(
     screen: &Screen,
 ) -> Result<Exit, CommandError> {
     let is_stdout = options.file == Path::new("-");
-    if !is_stdout && options.file.exists() {
-        let message = format!("{} already exists and was not overwritten", options.file.display());
-        return Err(CommandError::new(
-            message,
-            "use a different file name, or `-` to print the stack",
-        ));
-    }
+    refuse_existing(&options.file)?;
     let namespace = target.namespace.clone();
     let is_invalid = |name: &&str| !stack::is_dns_label(name) || name.starts_with("kube-");
     if let Some(name) = namespace.as_deref().filter(is_invalid) {
@@ -98,7 +92,7 @@ pub(crate) fn run(
             "use at most 63 lower-case letters, digits and dashes, without the prefix `kube-`";
         return Err(CommandError::new(format!("invalid namespace `{name}`"), help));
     }
-    let name = stack_name(options)?;
+    let name = stack_name(options.name.as_deref(), &options.file)?;
     let engine = match options.engine {
         Some(engine) => engine,
         None => {
@@ -140,20 +134,35 @@ pub(crate) fn run(
         screen.print(&text);
         return Ok(Exit::Success);
     }
-    let written =
-        std::fs::File::create_new(&options.file).and_then(|mut it| it.write_all(text.as_bytes()));
-    written.map_err(|error| {
-        CommandError::without_help(format!("cannot write {}: {error}", options.file.display()))
-    })?;
+    create(&options.file, &text)?;
     screen.line(&format!("Created {file}. To preview it, run: tsinfra plan {file} --sandbox"));
     Ok(Exit::Success)
 }
 
+/// Fails if a new stack would overwrite `file`.
+pub(crate) fn refuse_existing(file: &Path) -> Result<(), CommandError> {
+    if file != Path::new("-") && file.exists() {
+        let message = format!("{} already exists and was not overwritten", file.display());
+        return Err(CommandError::new(
+            message,
+            "use a different file name, or `-` to print the stack",
+        ));
+    }
+    Ok(())
+}
+
+pub(crate) fn create(file: &Path, text: &str) -> Result<(), CommandError> {
+    let written = std::fs::File::create_new(file).and_then(|mut it| it.write_all(text.as_bytes()));
+    written.map_err(|error| {
+        CommandError::without_help(format!("cannot write {}: {error}", file.display()))
+    })
+}
+
 /// Returns the name from `--name`, or derives one from the file's path. Two files with the same stack name manage the
 /// same objects.
-fn stack_name(options: &InitOptions) -> Result<String, CommandError> {
-    let name = options.name.clone().unwrap_or_else(|| {
-        let path = std::path::absolute(&options.file).unwrap_or_else(|_| options.file.clone());
+pub(crate) fn stack_name(name: Option<&str>, file: &Path) -> Result<String, CommandError> {
+    let name = name.map(str::to_owned).unwrap_or_else(|| {
+        let path = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
         let directory = path.parent().map(|it| it.canonicalize().unwrap_or_else(|_| it.to_owned()));
         let directory = directory.as_deref().and_then(Path::file_name).unwrap_or_default();
         let stem = path.file_stem().unwrap_or_default();
@@ -167,7 +176,7 @@ fn stack_name(options: &InitOptions) -> Result<String, CommandError> {
 }
 
 /// Prompts for a value; an empty line selects the default. Without a terminal, returns an error that names the option.
-fn prompt<T>(
+pub(crate) fn prompt<T>(
     flag: &str,
     (question, default): (&str, &str),
     parse: impl Fn(&str) -> Result<T, String>,

@@ -22,7 +22,12 @@ pub(crate) async fn read_streams(
     };
     let scope = DatabaseScope { port, ..database.clone() };
     // The metrics port never uses TLS.
-    let pod = Transport::Pod { name: name.to_owned(), uid: uid.to_owned(), served: None };
+    let pod = Transport::Pod {
+        name: name.to_owned(),
+        uid: uid.to_owned(),
+        served: None,
+        container: None,
+    };
     let read = async {
         let mut channel = pod.open(api, &scope).await.map_err(QueryError::into_message)?;
         let mut http = HttpConnection::connect(channel.next_stream().await?).await?;

@@ -14,6 +14,7 @@ use super::stream::{ByteStream, MemberStream, MemberTls, Origin, PortForwards};
 use super::tls::server::{LOCALHOST, MemberVerifier};
 use super::tls::url::{self, TlsUrl};
 use crate::k8s::object::{Kind, with_prefix};
+use crate::k8s::views::PodView;
 use crate::live::client::request::ApiClient;
 use crate::live::exec;
 use crate::live::port_forward::{self, ForwardError, is_ready, is_terminating, open_forward};
@@ -26,7 +27,13 @@ use crate::world::ReadError;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Transport {
     /// A port-forward to the named pod, with TLS if the pod serves a certificate.
-    Pod { name: String, uid: String, served: Option<ServedCertificate> },
+    Pod {
+        name: String,
+        uid: String,
+        served: Option<ServedCertificate>,
+        /// The name of the database's container, if it is known. An imported pod can have any name for it.
+        container: Option<String>,
+    },
     /// A URL that may reach any member.
     Url(String),
     /// A URL that reaches members that serve TLS.
@@ -68,7 +75,8 @@ fn routes_to<'a>(scope: &DatabaseScope, pods: impl Iterator<Item = &'a Value>) -
     let transport = |pod: &Value| {
         let name = pod["metadata"]["name"].as_str()?.to_owned();
         let uid = pod["metadata"]["uid"].as_str().unwrap_or(&name).to_owned();
-        Some(Transport::Pod { name, uid, served: ServedCertificate::of(pod) })
+        let container = PodView(pod).main_container().and_then(|it| it.name()).map(str::to_owned);
+        Some(Transport::Pod { name, uid, served: ServedCertificate::of(pod), container })
     };
     let pods = pods.filter(|pod| is_up(pod) && scope.has_query_port(pod));
     let mut pods: Vec<Transport> = pods.filter_map(transport).collect();
@@ -178,8 +186,9 @@ impl MemberChannel<'_> {
 
     pub(super) async fn run(&self, command: &PodCommand) -> Result<CommandOutput, String> {
         match self.member {
-            Some((Transport::Pod { name, .. }, api, scope)) => {
-                exec::run(api, (&scope.namespace, name), command).await
+            Some((Transport::Pod { name, container, .. }, api, scope)) => {
+                let container = container.as_deref().unwrap_or(command.container);
+                exec::run_argv(api, (&scope.namespace, name), (container, &command.argv), "").await
             }
             _ => Err("this command must run in a pod and cannot be sent to a URL".to_owned()),
         }

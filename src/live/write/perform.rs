@@ -18,7 +18,7 @@ use crate::live::write::merge_patch::{IfMissing, MergePatch};
 use crate::live::write::orphan::{delete_empty_stateful_set, orphan};
 use crate::live::write::requests::GracePeriod;
 use crate::plan::actions::update::PlannedUpdate;
-use crate::plan::actions::{expansion, job, labels, scale, volume};
+use crate::plan::actions::{expansion, job, labels, scale, takeover, volume};
 use crate::plan::step::Action;
 use crate::world::{StepOutput, WriteError};
 
@@ -27,6 +27,7 @@ use remove::delete_finished_job;
 use update::Update;
 
 pub(crate) use remove::remove;
+use remove::stop_foreign_pod;
 
 pub(crate) async fn perform(
     api: &ApiClient,
@@ -38,7 +39,18 @@ pub(crate) async fn perform(
             let change = PlannedUpdate { object, uid, digest, manifest };
             Update { api, change, force: *force }.run().await
         }
-        Action::Delete { object, uid } => remove(api, object, uid, GracePeriod::Default).await,
+        Action::Delete { object, uid, shutdown: None } => {
+            remove(api, object, uid, GracePeriod::Default).await
+        }
+        Action::Delete { object, uid, shutdown: Some(shutdown) } => {
+            stop_foreign_pod(api, (object, uid), shutdown).await
+        }
+        Action::TakeOver { object: key, uid, patch } => {
+            let compute_patch = |live: &Value| takeover::takeover_patch(key, live, uid, patch);
+            MergePatch { api, key, compute_patch }
+                .run(&format!("taking over {key}"), IfMissing::Stale)
+                .await
+        }
         Action::Hold { volume: key, uid, claim, labels } => {
             let compute_patch = |live: &Value| volume::hold_patch(key, live, uid, claim, labels);
             MergePatch { api, key, compute_patch }

@@ -76,6 +76,7 @@ pub(crate) fn apply(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GracePeriod {
     Default,
+    Seconds(i64),
     /// The pod is deleted with no grace period, for use when its Kubernetes node has failed.
     None,
 }
@@ -91,8 +92,10 @@ pub(crate) fn delete(object: &ObjectKey, uid: Option<&str>, grace: GracePeriod) 
     if let Some(uid) = uid {
         body["preconditions"] = json!({ "uid": uid });
     }
-    if grace == GracePeriod::None {
-        body["gracePeriodSeconds"] = json!(0);
+    match grace {
+        GracePeriod::Default => {}
+        GracePeriod::Seconds(seconds) => body["gracePeriodSeconds"] = json!(seconds),
+        GracePeriod::None => body["gracePeriodSeconds"] = json!(0),
     }
     ApiRequest::with_body(Method::DELETE, item_path(object), BodyKind::Plain, body)
 }

@@ -52,7 +52,9 @@ fn assert_needed(plan: &Plan, world: &MonitoredWorld) {
             | Action::Hold { volume: object, .. }
             | Action::Purge { volume: object, .. } => panic!("{object} is deleted"),
             Action::ResumeJob { .. } | Action::DeleteCompletedJob { .. } => {}
-            Action::Relabel { object, .. } => panic!("{object} changes its owner"),
+            Action::Relabel { object, .. } | Action::TakeOver { object, .. } => {
+                panic!("{object} changes its owner")
+            }
             Action::Execute { member, .. } => panic!("a statement is sent to {member}"),
             Action::ForceDeletePod { pod, .. } => panic!("{pod} is force-removed"),
             Action::Restart { pod, .. } => panic!("{pod} restarts"),

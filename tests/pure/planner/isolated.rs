@@ -371,7 +371,7 @@ fn every_action_has_its_preconditions() {
                 let (object, uid, digest) = (object.clone(), uid.clone(), digest.clone());
                 ("update", has(&Expect::Unchanged { object, uid, digest }))
             }
-            Action::Delete { object, uid } if object.kind == Kind::Pod => {
+            Action::Delete { object, uid, .. } if object.kind == Kind::Pod => {
                 let not_ready = Expect::NotReady { object: object.clone(), uid: uid.clone() };
                 let is_others_running = |one: &Expect| matches!(one, Expect::OthersRunning { .. });
                 let restarts = has(&Expect::Ready { object: object.clone() })
@@ -382,7 +382,7 @@ fn every_action_has_its_preconditions() {
                 let (object, uid, digest) = (object.clone(), uid.clone(), String::new());
                 ("dissolve", has(&Expect::Unchanged { object, uid, digest }))
             }
-            Action::Delete { object, uid } => {
+            Action::Delete { object, uid, .. } => {
                 let (object, uid, digest) = (object.clone(), uid.clone(), String::new());
                 ("delete", has(&Expect::Unchanged { object, uid, digest }))
             }
@@ -402,6 +402,7 @@ fn every_action_has_its_preconditions() {
                 let is_unchanged = |one: &Expect| matches!(one, Expect::Unchanged { object: it, .. } if it == object);
                 ("relabel", step.expects.iter().any(is_unchanged))
             }
+            Action::TakeOver { uid, .. } => ("take over", !uid.is_empty()),
             Action::Execute { .. } => {
                 let is_others_running = |one: &Expect| matches!(one, Expect::OthersRunning { .. });
                 ("say", step.expects.iter().any(is_others_running))

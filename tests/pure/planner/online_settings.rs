@@ -159,7 +159,7 @@ fn a_restarted_container_gets_the_statement_again_but_a_new_pod_does_not() {
     world.modify_cluster(|it| it.crash(&crashed, Duration::from_secs(5)));
     rest(&world, 120);
     let uid = world.snapshot().objects[&deleted].uid().to_owned();
-    block_on(world.perform(&Action::Delete { object: deleted, uid })).unwrap();
+    block_on(world.perform(&Action::delete(deleted, uid))).unwrap();
     rest(&world, 180);
     let plan = apply_all(&world, &slow(2000));
     assert_eq!(

@@ -107,7 +107,7 @@ fn existing_object_or_wrong_uid_is_stale() {
         force: true,
     };
     assert!(matches!(run_now(sandbox.perform(&update)), Err(WriteError::Stale(_))));
-    let remove = Action::Delete { object: object.clone(), uid };
+    let remove = Action::delete(object.clone(), uid);
     assert!(matches!(run_now(sandbox.perform(&remove)), Err(WriteError::Stale(_))));
     delete(&sandbox, &object);
     assert_eq!(run_now(sandbox.perform(&remove)), Ok(None), "deleting a deleted object succeeds");

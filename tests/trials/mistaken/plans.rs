@@ -122,7 +122,7 @@ pub(super) fn all() -> Vec<PlantedBug> {
             drop_all_expectations(plan);
             for step in plan.steps.values_mut() {
                 if let Action::DeleteEmptySet { object, uid } = &step.action {
-                    step.action = Action::Delete { object: object.clone(), uid: uid.clone() };
+                    step.action = Action::delete(object.clone(), uid.clone());
                 }
             }
         }),
@@ -247,7 +247,7 @@ fn add_deletions(plan: &mut Plan, objects: &[ObjectKey]) {
     for object in objects {
         let uid = plan.basis.objects.get(object).map(|seen| seen.uid.clone());
         let step = Step {
-            action: Action::Delete { object: object.clone(), uid: uid.unwrap_or_default() },
+            action: Action::delete(object.clone(), uid.unwrap_or_default()),
             title: format!("delete {object}"),
             because: "it was in the way".to_owned(),
             expects: Vec::new(),

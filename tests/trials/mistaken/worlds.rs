@@ -274,7 +274,7 @@ impl<'a> BuggyWorld<'a> {
         };
         for (object, live) in seen.objects {
             if own.is_none_or(|prefix| object.name.starts_with(prefix)) {
-                let action = Action::Delete { object, uid: live.uid().to_owned() };
+                let action = Action::delete(object, live.uid().to_owned());
                 drop(self.world.perform(&action).await);
             }
         }
@@ -401,7 +401,7 @@ impl World for BuggyWorld<'_> {
         }
         let mut action = action.clone();
         match (self.world_bug, &mut action) {
-            (WorldBug::IgnoresUid, Action::Delete { object, uid }) => {
+            (WorldBug::IgnoresUid, Action::Delete { object, uid, .. }) => {
                 if let Some(live) = self.get_object(object).await {
                     live.uid().clone_into(uid);
                 }
@@ -415,11 +415,11 @@ impl World for BuggyWorld<'_> {
             }
             (WorldBug::Recreates, Action::Update { object, uid, manifest, .. }) => {
                 let (object, uid, manifest) = (object.clone(), uid.clone(), manifest.clone());
-                self.world.perform(&Action::Delete { object: object.clone(), uid }).await?;
+                self.world.perform(&Action::delete(object.clone(), uid)).await?;
                 action = Action::Create { object, manifest };
             }
             (WorldBug::Cascades, Action::Orphan { object, uid, .. }) => {
-                action = Action::Delete { object: object.clone(), uid: uid.clone() };
+                action = Action::delete(object.clone(), uid.clone());
             }
             (WorldBug::DeletesAllPods, Action::Update { object, .. }) => {
                 let prefix = format!("{}-", object.name);

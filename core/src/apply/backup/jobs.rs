@@ -159,7 +159,7 @@ async fn await_absence(run: TaskRun<'_>, key: &ObjectKey) -> Result<(), StepOutc
             {
                 run.context
                     .world
-                    .perform(&Action::Delete { object: key.clone(), uid: live.uid().to_owned() })
+                    .perform(&Action::delete(key.clone(), live.uid().to_owned()))
                     .await?;
             }
             _ => {}
@@ -257,7 +257,7 @@ pub(super) async fn stop(run: TaskRun<'_>) -> Result<(), StepOutcome> {
                 .await;
         }
         if is_ours {
-            world.perform(&Action::Delete { object: job, uid }).await?;
+            world.perform(&Action::delete(job, uid)).await?;
         }
     }
     let deadline = world.elapsed() + STOP_TIMEOUT;

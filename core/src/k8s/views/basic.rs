@@ -22,6 +22,7 @@ view! {
         created_at: Option<&'a str> = "/metadata/creationTimestamp",
         deleted_at: Option<&'a Value> = "/metadata/deletionTimestamp",
         labels: Option<&'a Value> = "/metadata/labels",
+        annotations: Option<&'a Value> = "/metadata/annotations",
         owners: ListItems<'a, &'a Value> = "/metadata/ownerReferences",
         conditions: ListItems<'a, &'a Value> = "/status/conditions",
         /// Returns the entries of a Secret or a ConfigMap.

@@ -12,6 +12,7 @@ view! {
     PodView {
         spec: Option<&'a Value> = "/spec",
         node_name: Option<&'a str> = "/spec/nodeName",
+        has_host_processes: bool = "/spec/hostPID",
         node_selector: Option<&'a Value> = "/spec/nodeSelector",
         grace_seconds: Option<i64> = "/spec/terminationGracePeriodSeconds",
         security_context: Option<&'a Value> = "/spec/securityContext",
@@ -25,6 +26,7 @@ view! {
         /// Returns the terms of the required node affinity.
         node_terms: ListItems<'a, &'a Value> =
             "/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms",
+        pull_secrets: ListItems<'a, &'a Value> = "/spec/imagePullSecrets",
         tolerations: ListItems<'a, &'a Value> = "/spec/tolerations",
         volumes: ListItems<'a, PodVolumeView<'a>> = "/spec/volumes",
         containers: ListItems<'a, ContainerView<'a>> = "/spec/containers",
@@ -111,6 +113,9 @@ pub fn main_env_mut(pod: &mut Value) -> Option<&mut Vec<Value>> {
 
 view! {
     PodVolumeView {
+        name: Option<&'a str> = "/name",
+        config_map: Option<&'a str> = "/configMap/name",
+        config_map_items: ListItems<'a, &'a Value> = "/configMap/items",
         claim_name: Option<&'a str> = "/persistentVolumeClaim/claimName",
         host_path: Option<&'a str> = "/hostPath/path",
     }
@@ -125,6 +130,9 @@ view! {
         pre_stop_command: ListItems<'a, &'a Value> = "/lifecycle/preStop/exec/command",
         ports: ListItems<'a, &'a Value> = "/ports",
         env: ListItems<'a, EnvView<'a>> = "/env",
+        env_sources: ListItems<'a, EnvSourceView<'a>> = "/envFrom",
+        args: ListItems<'a, &'a Value> = "/args",
+        mounts: ListItems<'a, MountView<'a>> = "/volumeMounts",
     }
 }
 
@@ -152,6 +160,31 @@ view! {
     EnvView {
         name: Option<&'a str> = "/name",
         value: Option<&'a str> = "/value",
+        source: Option<&'a Value> = "/valueFrom",
+        field_path: Option<&'a str> = "/valueFrom/fieldRef/fieldPath",
+        config_map: Option<&'a str> = "/valueFrom/configMapKeyRef/name",
+        config_map_key: Option<&'a str> = "/valueFrom/configMapKeyRef/key",
+        secret: Option<&'a str> = "/valueFrom/secretKeyRef/name",
+        secret_key: Option<&'a str> = "/valueFrom/secretKeyRef/key",
+    }
+}
+
+view! {
+    /// An entry of a container's `envFrom`.
+    EnvSourceView {
+        prefix: Option<&'a str> = "/prefix",
+        config_map: Option<&'a str> = "/configMapRef/name",
+        secret: Option<&'a str> = "/secretRef/name",
+    }
+}
+
+view! {
+    /// An entry of a container's `volumeMounts`.
+    MountView {
+        name: Option<&'a str> = "/name",
+        path: Option<&'a str> = "/mountPath",
+        sub_path: Option<&'a str> = "/subPath",
+        sub_path_expression: Option<&'a str> = "/subPathExpr",
     }
 }
 

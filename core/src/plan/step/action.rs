@@ -5,10 +5,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::backup::task::BackupAction;
-use crate::k8s::object::{Kind, Labels, ObjectKey};
-use crate::observed::DatabaseScope;
+use crate::k8s::object::{Kind, LABEL_INHERITED, Labels, ObjectKey};
+use crate::observed::{DatabaseScope, LiveObject};
 use crate::plan::actions::labels::Relabeling;
 use crate::plan::identity::ClaimOwners;
+
+/// The grace period of a pod that another tool created, as in tsinfra's own pod templates for IoTDB and TDengine.
+const FOREIGN_GRACE_SECONDS: i64 = 180;
 
 /// An operation on Kubernetes or a database. Actions are safe to repeat: creating an object that exists with the same
 /// UID, or deleting one that is already deleted, is recognized as a repeat.
@@ -37,6 +40,8 @@ pub enum Action {
     Delete {
         object: ObjectKey,
         uid: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shutdown: Option<ForeignShutdown>,
     },
     /// Force-delete a pod whose node is lost, with a UID precondition and no grace period. This does not wait for the
     /// kubelet to confirm that the pod has stopped.
@@ -88,6 +93,12 @@ pub enum Action {
         uid: String,
         /// The labels to set, or to remove if they have no value.
         labels: Relabeling,
+    },
+    /// Patch an object of another tool, by a merge patch with UID and resource version preconditions.
+    TakeOver {
+        object: ObjectKey,
+        uid: String,
+        patch: Value,
     },
     /// Send a statement about a member to its database. The statement is never sent twice; its result is read from the
     /// database's topology.
@@ -181,13 +192,41 @@ pub enum Action {
     Await,
 }
 
+/// How to stop a pod that another tool created. Its grace period can be too short, and its first process may not forward signals.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ForeignShutdown {
+    pub grace_seconds: i64,
+    /// The container whose processes all get SIGTERM after the deletion, if the container sees only its pod's processes.
+    pub container: Option<String>,
+}
+
 impl Action {
+    pub fn delete(object: ObjectKey, uid: String) -> Self {
+        Self::Delete { object, uid, shutdown: None }
+    }
+
+    /// Deletes a member's pod, so that its StatefulSet creates a new one.
+    pub fn restart_pod(object: ObjectKey, pod: &LiveObject) -> Self {
+        let shutdown = pod.label(LABEL_INHERITED).map(|_| ForeignShutdown {
+            grace_seconds: pod.as_pod().grace_seconds().unwrap_or(0).max(FOREIGN_GRACE_SECONDS),
+            container: pod
+                .as_pod()
+                .main_container()
+                .and_then(|it| it.name())
+                .filter(|_| !pod.as_pod().has_host_processes())
+                .map(str::to_owned),
+        });
+        Self::Delete { object, uid: pod.uid().to_owned(), shutdown }
+    }
+
     pub fn object(&self) -> Option<&ObjectKey> {
         match self {
             Self::Create { object, .. }
             | Self::Update { object, .. }
             | Self::Delete { object, .. }
             | Self::Relabel { object, .. }
+            | Self::TakeOver { object, .. }
             | Self::Execute { member: object, .. }
             | Self::Orphan { object, .. }
             | Self::Scale { object, .. }
@@ -214,6 +253,7 @@ impl Action {
             Self::Create { object, .. }
             | Self::Update { object, .. }
             | Self::Relabel { object, .. }
+            | Self::TakeOver { object, .. }
             | Self::Orphan { object, .. }
             | Self::Scale { object, .. }
             | Self::SetReclaim { volume: object, .. }

@@ -90,6 +90,7 @@ pub enum StepName<'a> {
     /// Annotates the PVCs of a StatefulSet with their cluster and member IDs.
     Identify(&'a ObjectKey),
     Relabel(&'a ObjectKey),
+    Disarm(&'a ObjectKey),
     DeleteFailedJob(&'a ObjectKey),
     ResumeJob(&'a ObjectKey),
     JobCompleted(&'a ObjectKey),
@@ -156,6 +157,7 @@ impl From<StepName<'_>> for StepId {
             StepName::PurgeLeftover(claim, volume) => format!("purge/{claim}/{volume}"),
             StepName::Identify(set) => object_id("identify", set),
             StepName::Relabel(object) => object_id("relabel", object),
+            StepName::Disarm(object) => object_id("disarm", object),
             StepName::DeleteFailedJob(job) => object_id("clear", job),
             StepName::ResumeJob(job) => object_id("start", job),
             StepName::JobCompleted(job) => object_id("finished", job),

@@ -11,6 +11,7 @@ pub mod renamed;
 pub mod consent;
 pub mod network;
 pub mod omissions;
+pub mod takeover;
 pub mod unmanaged;
 pub mod warnings;
 pub mod state_size;

@@ -2,3 +2,4 @@
 
 pub mod adopt;
 pub mod forget;
+pub mod take_over;

@@ -24,7 +24,7 @@ pub(in crate::stack) fn cluster() -> Vec<Key> {
         .chain([engine::DATABASES])
         .chain(NESTED_TABLES)
         .chain(network::TABLES)
-        .chain([super::backup::RESTORE])
+        .chain([super::backup::RESTORE, super::inherited::CLUSTER_TABLE])
         .collect()
 }
 

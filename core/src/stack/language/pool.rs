@@ -7,7 +7,7 @@ use super::{Key, ValueType, pod};
 /// The most pods in a pool. The limit bounds the length of pod names and the cost of reading the cluster's live state.
 pub(in crate::stack) const NODES_MAX: u32 = 1000;
 
-pub(in crate::stack) const POOL: [Key; 9] = [
+pub(in crate::stack) const POOL: [Key; 10] = [
     Key::new(
         "role",
         ValueType::Keyword(|| Role::ALL.map(Role::as_str).into()),
@@ -83,6 +83,7 @@ pub(in crate::stack) const POOL: [Key; 9] = [
     )
     .default("`15m`")
     .example("\"30m\""),
+    super::inherited::POOL_TABLE,
 ];
 
 pub(in crate::stack) const STORAGE: [Key; 4] = [

@@ -300,6 +300,11 @@ impl<'a> Value<'a> {
         values
     }
 
+    /// Converts a value to JSON without checking it. Kubernetes has no floats or dates in the fields that a stack passes on.
+    pub(in crate::stack) fn json(&self) -> serde_json::Value {
+        to_json(self.raw())
+    }
+
     pub(in crate::stack) fn string_map(&self, findings: &mut ErrorLog) -> BTreeMap<String, String> {
         let mut texts = BTreeMap::new();
         for (name, value) in self.named_entries(findings) {
@@ -401,5 +406,20 @@ fn describe_type(value: &DeValue<'_>) -> &'static str {
         DeValue::Datetime(_) => "a date",
         DeValue::Array(_) => "an array",
         DeValue::Table(_) => "a table",
+    }
+}
+
+fn to_json(value: &DeValue<'_>) -> serde_json::Value {
+    match value {
+        DeValue::String(text) => text.as_ref().into(),
+        DeValue::Integer(it) => i64::from_str_radix(it.as_str(), it.radix()).ok().into(),
+        DeValue::Boolean(it) => (*it).into(),
+        DeValue::Float(it) => it.as_str().into(),
+        DeValue::Datetime(it) => it.to_string().into(),
+        DeValue::Array(items) => items.iter().map(|it| to_json(it.get_ref())).collect(),
+        DeValue::Table(table) => table
+            .iter()
+            .map(|(key, it)| (key.get_ref().to_string(), to_json(it.get_ref())))
+            .collect(),
     }
 }

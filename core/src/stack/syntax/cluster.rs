@@ -112,6 +112,9 @@ pub(super) fn read(name: String, value: &Value<'_>, findings: &mut ErrorLog) -> 
     let (metrics, policy) = (table.get("metrics", findings), table.get("network_policy", findings));
     cluster.metrics = metrics.and_then(|value| network::read_metrics(&value, findings));
     cluster.network_policy = policy.and_then(|value| network::read_policy(&value, findings));
+    if let Some(value) = table.get("inherited", findings) {
+        cluster.inherited = super::inherited::read_cluster(&value, cluster.engine, findings);
+    }
     cluster
 }
 
@@ -136,6 +139,7 @@ fn placeholder(name: String) -> Cluster {
         metrics: None,
         network_policy: None,
         restore: None,
+        inherited: Default::default(),
         databases: BTreeMap::new(),
         settings: BTreeMap::new(),
         secret_settings: BTreeMap::new(),

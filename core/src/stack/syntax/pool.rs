@@ -64,6 +64,8 @@ pub(super) fn read(
         pool.pod = pod::merge(cluster_pod, pod::read(&value, findings));
     }
     read_timeouts(&table, &mut pool, findings);
+    pool.inherited =
+        table.get("inherited", findings).and_then(|it| super::inherited::read_pool(&it, findings));
     pool
 }
 
@@ -86,6 +88,7 @@ fn placeholder(name: String, cluster_pod: &PodOptions) -> Pool {
         defaulted: ["nodes", "cpu", "memory"].into(),
         grace_seconds: GRACE_SECONDS_MIN as i64,
         ready_within_seconds: READY_SECONDS,
+        inherited: None,
     }
 }
 

@@ -305,7 +305,8 @@ fn read_csi(table: &TomlTable<'_>, findings: &mut ErrorLog) -> TierKind {
     }
     let class = class.validated_text(
         "StorageClass name",
-        names::subdomain,
+        // An empty name selects the volumes that have no StorageClass.
+        |name| if name.is_empty() { Ok(()) } else { names::subdomain(name) },
         names::SUBDOMAIN_HELP,
         findings,
     );

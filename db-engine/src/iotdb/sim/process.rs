@@ -17,7 +17,11 @@ impl IotdbSim {
         let seeds = ["cn_seed_config_node", "dn_seed_config_node"];
         let seed = seeds.into_iter().map(|it| first.value(it)).find(|it| !it.is_empty());
         Self::new(IotdbBootstrap {
-            cluster_name: first.value("cluster_name").to_owned(),
+            cluster_name: first
+                .env
+                .get("cluster_name")
+                .map_or("defaultCluster", String::as_str)
+                .to_owned(),
             cluster_id: id.to_owned(),
             version: first.version(),
             build_info: build_info.to_owned(),

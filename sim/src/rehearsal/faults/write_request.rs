@@ -40,6 +40,7 @@ pub(crate) fn describe_action(action: &Action) -> String {
         Action::Reserve { volume, .. } => format!("reserve {volume}"),
         Action::SetReclaim { volume, policy, .. } => format!("set {volume} to {policy}"),
         Action::Relabel { object, .. } => format!("relabel {object}"),
+        Action::TakeOver { object, .. } => format!("take over {object}"),
         Action::Purge { volume, .. } => format!("delete {volume}"),
         Action::Execute { statement, .. } => format!("send {}", statement.redacted()),
         Action::ResumeJob { job, .. } => format!("start {job}"),

@@ -118,7 +118,10 @@ impl SafetyMonitor {
         }
         let foreign = live
             .is_some_and(|live| !self.is_ours(live) && !self.is_bound_to_own_claim(cluster, live));
-        let creates_or_relabels = matches!(action, Action::Create { .. } | Action::Relabel { .. });
+        let creates_or_relabels = matches!(
+            action,
+            Action::Create { .. } | Action::Relabel { .. } | Action::TakeOver { .. }
+        );
         // A provisioned volume has no labels, so only its `claimRef` shows its owner.
         let is_rebound = matches!(action, Action::Reserve { .. })
             && live.is_some_and(|live| text(live, "/spec/claimRef/namespace") == self.namespace);
@@ -142,6 +145,12 @@ impl SafetyMonitor {
             }
             Action::Purge { claim, .. } => self.check_purge(cluster, actor, object, claim),
             Action::Relabel { labels, .. } => self.check_relabel(live, object, labels),
+            Action::TakeOver { .. } => {
+                if live.is_some_and(|live| !["", &self.stack].contains(&label(live, LABEL_STACK))) {
+                    self.report(format!("rule 1: {object} of another stack is taken over"));
+                }
+                self.foreign.remove(object);
+            }
             Action::ResumeJob { .. } => {
                 live.inspect(|job| self.check_wipe(cluster, actor, job));
             }

@@ -72,7 +72,7 @@ pub(super) fn serve(
             operate(cluster, (scope, topology, &key), member, operation)?;
             DataResponse::Operate
         }
-        DataRequest::Definitions(_) | DataRequest::Worker(..) => {
+        DataRequest::Definitions(_) | DataRequest::Query(..) | DataRequest::Worker(..) => {
             let names = &listed(topology) | &stored.into_iter().flat_map(|it| it.keys()).collect();
             let databases = names.into_iter().map(|name| definition(name, topology)).collect();
             DataResponse::Definitions(Definitions { databases, ..Definitions::default() })

@@ -43,6 +43,13 @@ pub(crate) async fn access(
     request: &DataRequest<'_>,
 ) -> Result<DataResponse, String> {
     Ok(match *request {
+        DataRequest::Query(scope, statement) => {
+            let members = transports(api, scope).await.map_err(|error| error.to_string())?;
+            let logins = logins(api, scope).await?;
+            DataResponse::Query(
+                send(&mut connect((api, scope), &members, &logins).await?, statement).await?,
+            )
+        }
         DataRequest::Definitions(scope) => {
             DataResponse::Definitions(read(api, scope, |engine, it| engine.definitions(it)).await?)
         }

@@ -102,7 +102,7 @@ fn members_are_verified_against_the_ca_or_their_fingerprint() {
 fn pod(name: &str, has_tls: bool) -> Transport {
     let served =
         has_tls.then(|| ServedCertificate { secret: "db-tls".to_owned(), fingerprint: None });
-    Transport::Pod { name: name.to_owned(), uid: name.to_owned(), served }
+    Transport::Pod { name: name.to_owned(), uid: name.to_owned(), served, container: None }
 }
 
 #[test]

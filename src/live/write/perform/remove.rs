@@ -5,8 +5,10 @@ use serde_json::Value;
 use super::attempts::{MAX_ATTEMPTS, retries_exhausted};
 use crate::k8s::object::{Labels, ObjectKey};
 use crate::live::client::request::{ApiClient, request_attributes};
+use crate::live::exec::exec;
 use crate::live::write::requests::{GracePeriod, delete};
 use crate::plan::actions::job;
+use crate::plan::step::ForeignShutdown;
 use crate::world::WriteError;
 
 /// Deletes an object, and succeeds if it does not exist. The UID precondition makes retries safe.
@@ -48,6 +50,21 @@ pub(crate) async fn remove(
         last_error = Some(error);
     }
     Err(retries_exhausted(&operation, last_error, &attributes))
+}
+
+/// Deletes a pod that another tool created, and then signals its database process directly.
+pub(super) async fn stop_foreign_pod(
+    api: &ApiClient,
+    (pod, uid): (&ObjectKey, &str),
+    shutdown: &ForeignShutdown,
+) -> Result<(), WriteError> {
+    remove(api, pod, uid, GracePeriod::Seconds(shutdown.grace_seconds)).await?;
+    if let Some(container) = &shutdown.container {
+        // The command fails if the container has already stopped, or stops with it. The pod's deletion is the result in any case.
+        let command = ["/bin/sh", "-c", "kill -TERM -1"].map(str::to_owned);
+        drop(exec(api, (pod, uid), container, &command).await);
+    }
+    Ok(())
 }
 
 /// Deletes a Job that tsinfra ran, after checking that the Job has finished. Succeeds if the Job does not exist. A UID

@@ -44,7 +44,7 @@ fn update_action() -> Action {
 }
 
 fn delete_action() -> Action {
-    Action::Delete { object: object(), uid: "u".into() }
+    Action::delete(object(), "u".into())
 }
 
 fn error_response(code: u16, message: &str) -> ScriptedResponse {

@@ -15,6 +15,7 @@ const ONE_MORE: &str = include_str!("../cases/replace-with-one-more/stack.toml")
 const TWO_CLUSTERS: &str = include_str!("../cases/cluster-removed/before.toml");
 const TDENGINE: &str = include_str!("../cases/vgroups-split-refused/before.toml");
 const KAIWUDB: &str = include_str!("../cases/certificates-lost/stack.toml");
+use crate::layouts;
 
 const VERSION: &str = "version = \"2.0.5\"";
 const DATA_POOL: &str = "[cluster.history.pool.data]";
@@ -88,6 +89,11 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
         Rule::Declared => {
             user.write_stack(TWO_CLUSTERS).apply().set_command(PlanPurpose::Forget, &["cluster.events"]);
             user.expect_fix("remove the resource from the stack first").write_stack(CSI)
+        }
+        Rule::Import => {
+            layouts::install(&user.world, layouts::LAYOUTS[2].1);
+            let imported = layouts::import(&user.world, &layouts::REQUEST).unwrap().text;
+            user.write_stack(&imported).edit_stack("nodes = 3", "nodes = 4").expect_fix("run `tsinfra import` again").write_stack(&imported)
         }
         Rule::Directory => user
             .write_stack(LOCAL)

@@ -1,6 +1,8 @@
 //! Pending restarts, and the conditions for `tsinfra restart`.
 
-use crate::k8s::object::{ANNOTATION_PENDING_RESTART, ANNOTATION_TEMPLATE_REVISION, ObjectKey};
+use crate::k8s::object::{
+    ANNOTATION_PENDING_RESTART, ANNOTATION_TEMPLATE_REVISION, LABEL_INHERITED, ObjectKey,
+};
 use crate::plan::rule::Rule;
 use crate::plan::{Change, ChangeOperation, FieldChange};
 use crate::planner::draft::{PlanDraft, delete_id};
@@ -21,10 +23,15 @@ pub fn note_pending(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
             })
         });
         let pods = pods.filter(|(key, _)| !draft.steps.contains(&delete_id(key)));
-        let names: Vec<&str> = pods.map(|(key, _)| key.name.as_str()).collect();
+        let (names, pods): (Vec<&str>, Vec<_>) =
+            pods.map(|(key, pod)| (key.name.as_str(), pod)).unzip();
+        let cause = match pods.iter().any(|pod| pod.label(LABEL_INHERITED).is_some()) {
+            true => "The pods still run the previous owner's pod template",
+            false => "This version of tsinfra has revised the pod template",
+        };
         if !names.is_empty() {
             let text = format!(
-                "Pending restart: {}. This version of tsinfra has revised the pod template, and each member gets the \
+                "Pending restart: {}. {cause}, and each member gets the \
                  new template with its next restart. To roll out the new template now, run `tsinfra restart \
                  STACK`.",
                 summarize_names(&names)

@@ -4,6 +4,7 @@ use db_engine::drivers::driver;
 
 use crate::k8s::object::{Kind, LABEL_STACK, claim_templates};
 use crate::observed::LiveObject;
+use crate::observed::foreign::has_image_word;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
@@ -25,7 +26,7 @@ pub fn warn_second_cluster(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
     if !names.is_empty() {
         let warning = format!(
             "Warning: {} already runs in this namespace, and no stack manages it (StatefulSet {}). This plan does not take it over: \
-             it creates {} as a second cluster, without that data.",
+             it creates {} as a second cluster, without that data. To take it over instead, run `tsinfra import`.",
             engine.title(),
             summarize_names(&names),
             cluster.address
@@ -40,12 +41,5 @@ pub fn warn_second_cluster(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
 /// True if a StatefulSet has volumes, and an image whose repository path contains one of `words`.
 fn runs_database(set: &LiveObject, words: &[&str]) -> bool {
     let mut images = set.as_set().template().containers().filter_map(|it| it.image());
-    let is_database = |image: &str| {
-        // The registry's host and the tag say nothing about the program.
-        let has_host = |first: &str| first.contains(['.', ':']);
-        let path = image.split_once('/').filter(|it| has_host(it.0)).map_or(image, |it| it.1);
-        let path = path.split([':', '@']).next().unwrap_or_default();
-        words.iter().any(|word| path.contains(word))
-    };
-    !claim_templates(&set.value).is_empty() && images.any(is_database)
+    !claim_templates(&set.value).is_empty() && images.any(|image| has_image_word(image, words))
 }

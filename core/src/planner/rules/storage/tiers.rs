@@ -100,6 +100,21 @@ pub fn check_classes(input: &PlanInput<'_>) -> Findings {
         let key = ObjectKey::cluster_scoped(Kind::StorageClass, class);
         let address = input.stack.tier_address(tier);
         let Some(live) = input.observed.objects.get(&key) else {
+            // Static volumes can name a StorageClass that does not exist as an object.
+            let is_inherited = |claim: &ObjectKey| {
+                input
+                    .stack
+                    .names
+                    .set_of_claim(claim)
+                    .is_some_and(|set| input.stack.names.is_inherited(&set.name))
+            };
+            if input
+                .observed
+                .of_kind(Kind::PersistentVolumeClaim)
+                .any(|(key, it)| is_inherited(key) && it.as_claim().class_name() == Some(class))
+            {
+                continue;
+            }
             let help = "create the StorageClass, use a different one, or set `provisioner` instead of `class`";
             found.block(
                 address,

@@ -20,7 +20,7 @@ pub type OldPod<'a> = (&'a ObjectKey, &'a LiveObject);
 /// The action and completion condition that make a StatefulSet re-create a pod.
 pub fn recreate_pod(set: &ObjectKey, (key, pod): (&ObjectKey, &LiveObject)) -> (Action, Until) {
     let (object, uid, set) = (key.clone(), pod.uid().to_owned(), set.clone());
-    let action = Action::Delete { object: object.clone(), uid: uid.clone() };
+    let action = Action::restart_pod(object.clone(), pod);
     (action, Until::Recreated { object, uid, set })
 }
 

@@ -277,7 +277,7 @@ pub fn restart_step(
         id: member.id,
     };
     Step {
-        action: Action::Delete { object: object.clone(), uid: uid.clone() },
+        action: Action::restart_pod(object.clone(), pod),
         title: format!("restart {} {}", pool.title, key.name),
         because: why.to_owned(),
         expects: vec![

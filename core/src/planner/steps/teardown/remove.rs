@@ -60,7 +60,7 @@ pub fn delete_step(
     because: &str,
     after: BTreeSet<StepId>,
 ) -> Step {
-    let action = Action::Delete { object: key.clone(), uid: live.uid().to_owned() };
+    let action = Action::delete(key.clone(), live.uid().to_owned());
     let (title, timeout) = (format!("delete {key}"), VOLUME_DELETE_TIMEOUT_SECONDS);
     let step = Step::immediate(action, title, because, after, timeout);
     Step { expects: vec![expect_same(key, live)], until: until_deleted(key, live), ..step }

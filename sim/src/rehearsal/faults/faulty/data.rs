@@ -55,6 +55,7 @@ impl FaultyWorld<'_> {
 fn describe(request: &DataRequest<'_>) -> Option<String> {
     match request {
         DataRequest::Worker(_, WorkerCommand::Heartbeat)
+        | DataRequest::Query(..)
         | DataRequest::TimeBounds(..)
         | DataRequest::Fingerprint(..) => None,
         DataRequest::Definitions(scope) => {

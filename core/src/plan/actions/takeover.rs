@@ -1,0 +1,32 @@
+//! The merge patches that take an object over from another tool. Callers send the patch with the `resourceVersion` that they
+//! checked.
+
+use serde_json::Value;
+
+use crate::k8s::object::{LABEL_STACK, ObjectKey};
+use crate::k8s::views::ObjectView;
+
+/// Returns `patch`, or `None` if the object already matches it. Fails if the object was replaced or another stack has adopted it.
+pub fn takeover_patch(
+    key: &ObjectKey,
+    live: &Value,
+    uid: &str,
+    patch: &Value,
+) -> Result<Option<Value>, String> {
+    if ObjectView(live).uid() != Some(uid) {
+        return Err(format!("{key} was replaced by a new object with the same name"));
+    }
+    let [wanted, owner] = [patch, live].map(|it| ObjectView(it).label(LABEL_STACK));
+    if wanted.is_some() && owner.is_some() && wanted != owner {
+        return Err(format!("{key} was adopted by another stack"));
+    }
+    Ok(changes(patch, live).then(|| patch.clone()))
+}
+
+/// True if a JSON merge patch changes `live`.
+pub fn changes(patch: &Value, live: &Value) -> bool {
+    match patch {
+        Value::Object(fields) => fields.iter().any(|(name, field)| changes(field, &live[name])),
+        other => other != live,
+    }
+}

@@ -1,0 +1,225 @@
+//! Describes a foreign cluster as a stack: its version, pools, volumes and Services.
+
+mod settings;
+
+use std::collections::BTreeMap;
+
+use db_engine::cluster::{Role, VolumeContent};
+use db_engine::drivers::driver;
+use db_engine::engine::{COPY_THE_DATA, Unsupported};
+use serde_json::{Value, json};
+
+use super::document::StackDocument;
+use super::{FoundCluster, FoundPool, ImportRequest, pod};
+use crate::desired::members;
+use crate::k8s::object::{Kind, Labels, ObjectKey, text_map};
+use crate::names::{self, claim_name};
+use crate::observed::{LiveObject, foreign};
+use crate::plan::actions::expansion::bytes;
+use crate::stack::{Stack, Target};
+
+const HEADER: &str = "# Written by `tsinfra import`. `tsinfra explain KEY` describes a key.\n";
+
+/// The fields of a Service that Kubernetes assigns, and those with their default values.
+const ASSIGNED: [&str; 4] = ["clusterIPs", "ipFamilies", "ipFamilyPolicy", "healthCheckNodePort"];
+const DEFAULTS: [(&str, &str); 3] = [
+    ("sessionAffinity", "None"),
+    ("internalTrafficPolicy", "Cluster"),
+    ("externalTrafficPolicy", "Cluster"),
+];
+
+/// Returns the file's text, the stack, and the parts of the old pod templates that the stack lacks.
+pub(super) fn stack(
+    request: &ImportRequest<'_>,
+    cluster: &FoundCluster<'_>,
+) -> Result<(String, Stack, Vec<String>), Unsupported> {
+    let mut document = StackDocument::default();
+    document.add(&frame(request, cluster));
+    document.add(&cluster.at(settings::required(cluster)?));
+    let services = services(cluster);
+    for (key, live) in &services {
+        document.add(
+            &cluster
+                .at(json!({ "inherited": { "service": { &key.name: service(cluster, live) } } })),
+        );
+    }
+    for pool in &cluster.pools {
+        document.add(&pool_table(cluster, pool, &services)?);
+    }
+    let defaults = parse(&document)?;
+    document.add(&cluster.at(image(cluster, &defaults)));
+    let (mut parts, mut omissions) = settings::optional(cluster);
+    for pool in &cluster.pools {
+        let (more, omitted) = pod::parts(cluster, pool, &defaults);
+        parts.extend(more);
+        omissions.extend(omitted);
+    }
+    parse(&document)?;
+    omissions.extend(document.add_valid(parts));
+    let stack = parse(&document)?;
+    let names = stack.with_inherited_names(&stack.names, |_| true);
+    Ok((format!("{HEADER}{}", document.text()), Stack { names, ..stack }, omissions))
+}
+
+fn parse(document: &StackDocument) -> Result<Stack, Unsupported> {
+    document.parse().map_err(|error| {
+        let fix = error
+            .help
+            .map(|it| format!("{it}. Make that change with the tool that runs the cluster, or "));
+        Unsupported::new(
+            format!("no valid stack describes this cluster: {}", error.message),
+            format!("{}{COPY_THE_DATA}", fix.unwrap_or_default()),
+        )
+    })
+}
+
+impl FoundCluster<'_> {
+    /// Returns a fragment that adds `keys` to the cluster's table.
+    pub(super) fn at(&self, keys: Value) -> Value {
+        json!({ "cluster": { &self.database.cluster: keys } })
+    }
+
+    pub(super) fn at_pool(&self, pool: &FoundPool<'_>, keys: Value) -> Value {
+        self.at(json!({ "pool": { &pool.name: keys } }))
+    }
+
+    fn pods(&self) -> impl Iterator<Item = &LiveObject> {
+        self.pools.iter().flat_map(|pool| self.observed.pods_of(pool.set.key)).map(|(_, pod)| pod)
+    }
+}
+
+fn frame(request: &ImportRequest<'_>, cluster: &FoundCluster<'_>) -> Value {
+    let marker = format!(".{}.svc.", request.namespace);
+    let domain = cluster
+        .pools
+        .iter()
+        .find_map(|pool| Some(pool.domain.split_once(&marker)?.1))
+        .filter(|it| *it != "cluster.local");
+    let target = match &request.target {
+        Target::Sandbox => json!({ "sandbox": true }),
+        Target::Kubernetes { kubeconfig, context } => {
+            json!({ "kubeconfig": kubeconfig, "context": context })
+        }
+    };
+    json!({ "stack": { "name": request.stack, "namespace": request.namespace, "cluster_domain": domain }, "target": target })
+}
+
+fn services<'a>(cluster: &FoundCluster<'a>) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
+    let pods: Vec<Labels> = cluster.pools.iter().map(|pool| pool.set.pod_labels()).collect();
+    foreign::selecting(cluster.observed, Kind::Service, &pods).collect()
+}
+
+fn service(cluster: &FoundCluster<'_>, live: &LiveObject) -> Value {
+    let mut spec = live.value["spec"].as_object().cloned().unwrap_or_default();
+    spec.retain(|name, value| match name.as_str() {
+        "clusterIP" => value == "None",
+        "allocateLoadBalancerNodePorts" => value == false,
+        name => {
+            !ASSIGNED.contains(&name)
+                && !DEFAULTS.iter().any(|(field, default)| *field == name && value == default)
+        }
+    });
+    spec.insert(
+        "ports".to_owned(),
+        foreign::numeric_ports(live, &cluster.pods().collect::<Vec<_>>()),
+    );
+    json!({ "spec": spec, "annotations": pod::own_annotations(live.metadata().annotations()) })
+}
+
+fn pool_table(
+    cluster: &FoundCluster<'_>,
+    pool: &FoundPool<'_>,
+    services: &[(&ObjectKey, &LiveObject)],
+) -> Result<Value, Unsupported> {
+    // New pods must match every Service that the old pods match.
+    let (mut selector, labels) = (pool.set.selector(), pool.set.pod_labels());
+    let selectors =
+        services.iter().map(|(_, live)| text_map(Some(&live.value["spec"]["selector"])));
+    selector.extend(
+        selectors
+            .filter(|it| it.iter().all(|(name, value)| labels.get(name) == Some(value)))
+            .flatten(),
+    );
+    let templates: BTreeMap<&str, &String> = pool
+        .volumes
+        .claim_templates
+        .iter()
+        .map(|(content, name)| (content.as_str(), name))
+        .collect();
+    let inherited = json!({
+        "stateful_set": pool.set.key.name, "domain": pool.domain, "selector": selector, "claim_templates": templates, "paths": pod::paths(pool),
+    });
+    let keys = json!({ "role": pool.config.role.as_str(), "nodes": pool.nodes, "resources": pod::resources(pool), "inherited": inherited });
+    let mut table = StackDocument::default();
+    table.add(&cluster.at_pool(pool, keys));
+    for (content, template) in &pool.volumes.claim_templates {
+        let (tier, keys, size) = volume(cluster, pool, template)?;
+        let storage = json!({ "tier": tier, "size": size });
+        let storage = if *content == VolumeContent::Data {
+            storage
+        } else {
+            json!({ content.as_str(): storage })
+        };
+        table.add(&json!({ "storage": { tier: keys } }));
+        table.add(&cluster.at_pool(pool, json!({ "storage": storage })));
+    }
+    Ok(table.into_fragment())
+}
+
+/// Returns the tier's name and keys, and the size, of the PVCs from a claim template. PVCs may have been expanded since.
+fn volume<'a>(
+    cluster: &FoundCluster<'a>,
+    pool: &FoundPool<'_>,
+    template: &str,
+) -> Result<(String, Value, &'a str), Unsupported> {
+    let key = |ordinal| ObjectKey {
+        kind: Kind::PersistentVolumeClaim,
+        name: claim_name(template, &names::pod(pool.set.key, ordinal).name),
+        ..pool.set.key.clone()
+    };
+    let claims: Vec<&LiveObject> =
+        (0..pool.nodes).filter_map(|ordinal| cluster.observed.objects.get(&key(ordinal))).collect();
+    let class_of = |claim: &&'a LiveObject| claim.as_claim().class_name().unwrap_or_default();
+    let class = claims.first().map(class_of).unwrap_or_default();
+    if claims.iter().any(|it| class_of(it) != class) {
+        return Err(Unsupported::new(
+            format!("cannot take over {}: its PVCs have different StorageClasses", pool.set.key),
+            COPY_THE_DATA,
+        ));
+    }
+    let size = claims
+        .iter()
+        .filter_map(|it| it.as_claim().request())
+        .min_by_key(|it| bytes(it))
+        .unwrap_or_default();
+    let live = cluster.observed.objects.get(&ObjectKey::cluster_scoped(Kind::StorageClass, class));
+    let reclaim = live
+        .map_or("Retain", |it| it.as_class().reclaim_policy().unwrap_or("Delete"))
+        .to_lowercase();
+    let name: String = class.replace('.', "-").chars().take(30).collect();
+    let name = if class.is_empty() { "static" } else { name.trim_end_matches('-') };
+    Ok((name.to_owned(), json!({ "kind": "csi", "class": class, "reclaim": reclaim }), size))
+}
+
+/// Returns the `image` keys. A tag that does not name the running release is replaced by the vendor's tag for that release.
+fn image(cluster: &FoundCluster<'_>, defaults: &Stack) -> Value {
+    let declared = defaults.clusters.values().find_map(|it| Some((it, it.pools.values().next()?)));
+    let serving = cluster.pools.iter().find(|pool| pool.config.role != Role::Control);
+    let Some(((declared, first), pool)) = declared.zip(serving) else { return json!({}) };
+    let vendor = members::workload(defaults, declared, first).image;
+    let (repository, tag) = (pool.set.image_repository(), pool.set.image_tag());
+    let is_vendor = repository.trim_start_matches("docker.io/")
+        == vendor.repository.trim_start_matches("docker.io/");
+    let is_pinned = tag.contains(driver(declared.engine).normalize_version(&declared.version))
+        && cluster.pools.iter().all(|it| it.set.image_tag() == tag);
+    let template = pool.set.live.as_set().template();
+    let secrets: Vec<&Value> = template.pull_secrets().map(|it| &it["name"]).collect();
+    let image = json!({
+        "repository": (!is_vendor).then_some(repository),
+        "tag": (is_pinned && tag != vendor.tag).then_some(tag),
+        "pull_policy": (pool.set.container.0["imagePullPolicy"] == "Never").then_some("Never"),
+        "pull_secrets": (!secrets.is_empty()).then_some(secrets),
+    });
+    let is_default = image.as_object().is_some_and(|it| it.values().all(Value::is_null));
+    json!({ "image": (!is_default).then_some(image) })
+}

@@ -1,0 +1,304 @@
+//! Carries a foreign pod template over into a pool's `resources` and `pod` keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::cluster::VolumeContent;
+use db_engine::drivers::driver;
+use db_engine::secret::looks_secret;
+use serde_json::{Value, json};
+
+use super::document::OptionalPart;
+use super::{FoundCluster, FoundPool};
+use crate::desired::members;
+use crate::k8s::object::{Labels, text_map};
+use crate::k8s::views::ContainerView;
+use crate::plan::actions::expansion::bytes;
+use crate::stack::Stack;
+
+/// The pod fields that other keys or tsinfra's pod template cover.
+const COVERED: [&str; 11] = [
+    "containers",
+    "initContainers",
+    "volumes",
+    "securityContext",
+    "terminationGracePeriodSeconds",
+    "imagePullSecrets",
+    "restartPolicy",
+    "serviceAccount",
+    "automountServiceAccountToken",
+    "enableServiceLinks",
+    "nodeSelector",
+];
+const DEFAULTS: [(&str, &str); 3] = [
+    ("dnsPolicy", "ClusterFirst"),
+    ("schedulerName", "default-scheduler"),
+    ("serviceAccountName", "default"),
+];
+
+/// The prefixes of the labels and annotations that describe the previous tool.
+const TOOL_MARKS: [&str; 8] = [
+    "helm.sh/",
+    "meta.helm.sh/",
+    "kubectl.kubernetes.io/",
+    "checksum/",
+    "app.kubernetes.io/",
+    "argocd.argoproj.io/",
+    "tsinfra.dev/",
+    "service.kubernetes.io/",
+];
+
+/// The `subPath` of the directories that tsinfra's pod templates mount besides the data and the logs.
+const OTHER_DIRECTORIES: [(&str, &str); 1] = [("/iotdb/ext", "ext")];
+
+/// Returns the labels or annotations that the user set, or `None` if there are none.
+pub(super) fn own_annotations(all: Option<&Value>) -> Option<Labels> {
+    let mut own = text_map(all);
+    own.retain(|name, value| {
+        !TOOL_MARKS.iter().any(|it| name.starts_with(it)) && !looks_secret(name, value)
+    });
+    Some(own).filter(|it| !it.is_empty())
+}
+
+pub(super) fn paths(pool: &FoundPool<'_>) -> BTreeMap<String, String> {
+    let others = OTHER_DIRECTORIES.iter().filter_map(|(dir, usual)| {
+        Some(((*dir).to_owned(), pool.set.locate(dir).filter(|it| it.1 != *usual)?.1))
+    });
+    pool.volumes.paths.clone().into_iter().chain(others).collect()
+}
+
+/// Returns the pool's `resources`. The memory limit is at least the engine's minimum, because tsinfra sizes the process by it.
+pub(super) fn resources(pool: &FoundPool<'_>) -> Option<Value> {
+    let least = driver(pool.set.engine).min_memory_bytes(pool.config.role);
+    let amounts = |bound: &str| {
+        let amount = |name: &str| pool.set.container.resource(bound, name);
+        let is_limit =
+            bound == "limits" || pool.set.container.resource("limits", "memory").is_none();
+        let memory = amount("memory").filter(|it| !is_limit || bytes(it) >= least);
+        let all = json!({ "cpu": amount("cpu"), "memory": memory, "ephemeral_storage": amount("ephemeral-storage") });
+        all.as_object().is_some_and(|it| !it.values().all(Value::is_null)).then_some(all)
+    };
+    let (requests, limits) = (amounts("requests"), amounts("limits"));
+    (requests.is_some() || limits.is_some())
+        .then(|| json!({ "requests": requests, "limits": limits }))
+}
+
+struct TemplateParts<'a> {
+    cluster: &'a FoundCluster<'a>,
+    pool: &'a FoundPool<'a>,
+    /// The name of the database container in tsinfra's pod template.
+    container: &'static str,
+    parts: Vec<OptionalPart>,
+    omitted: Vec<String>,
+}
+
+/// Returns the parts of a pod template that the stack can carry, and the other parts with the reason.
+pub(super) fn parts(
+    cluster: &FoundCluster<'_>,
+    pool: &FoundPool<'_>,
+    defaults: &Stack,
+) -> (Vec<OptionalPart>, Vec<String>) {
+    let declared = defaults.clusters.values().find_map(|it| Some((it, it.pools.get(&pool.name)?)));
+    let Some(workload) =
+        declared.map(|(declared, pool)| members::workload(defaults, declared, pool))
+    else {
+        return Default::default();
+    };
+    let mut all = TemplateParts {
+        cluster,
+        pool,
+        container: workload.container,
+        parts: Vec::new(),
+        omitted: Vec::new(),
+    };
+    all.pod_fields(workload.user_id);
+    all.variables();
+    all.mounts(&workload.persistent_dirs.iter().map(|it| it.mount_path).collect());
+    all.other_containers();
+    for option in &pool.config.dropped_options {
+        all.omit(&format!("option {option}"), "tsinfra sets the command line");
+    }
+    (all.parts, all.omitted)
+}
+
+impl TemplateParts<'_> {
+    fn add(&mut self, name: &str, keys: Value) {
+        let name = format!("{name} of {}", self.pool.set.key.name);
+        self.parts.push(OptionalPart { name, fragment: self.cluster.at_pool(self.pool, keys) });
+    }
+
+    fn patch(&mut self, name: &str, spec: Value) {
+        self.add(name, json!({ "pod": { "patch": { "spec": spec } } }));
+    }
+
+    fn omit(&mut self, name: &str, why: &str) {
+        self.omitted.push(format!("{name} of {}: {why}", self.pool.set.key.name));
+    }
+
+    fn pod_fields(&mut self, usual_user: Option<i64>) {
+        let (set, template) = (&self.pool.set, self.pool.set.live.as_set().template());
+        let security = |name: &str| {
+            set.container.0["securityContext"][name]
+                .as_i64()
+                .or(template.security_context().and_then(|it| it[name].as_i64()))
+        };
+        // The files on the volumes belong to this user.
+        let user =
+            Some(security("runAsUser").unwrap_or(0)).filter(|it| *it != usual_user.unwrap_or(0));
+        let group = security("fsGroup").or(security("runAsGroup"));
+        let mut labels = own_annotations(template.metadata().labels()).unwrap_or_default();
+        labels.retain(|name, _| !set.selector().contains_key(name));
+        let keys = [
+            ("user", json!(user)),
+            ("group", json!(group)),
+            ("labels", json!(Some(labels).filter(|it| !it.is_empty()))),
+            ("annotations", json!(own_annotations(template.metadata().annotations()))),
+            ("node_selector", json!(template.node_selector())),
+        ];
+        for (key, value) in keys.into_iter().filter(|(_, it)| !it.is_null()) {
+            self.add(&format!("pod.{key}"), json!({ "pod": { key: value } }));
+        }
+        if let Some(seconds) = template.grace_seconds().filter(|it| *it > 180) {
+            self.add("the grace period", json!({ "grace": format!("{seconds}s") }));
+        }
+        for (name, value) in template.spec().and_then(Value::as_object).into_iter().flatten() {
+            if !COVERED.contains(&name.as_str())
+                && !DEFAULTS.iter().any(|(field, default)| field == name && value == default)
+            {
+                self.patch(name, json!({ name: value }));
+            }
+        }
+        for (field, name) in
+            [("lifecycle", "the lifecycle hooks"), ("workingDir", "the working directory")]
+        {
+            if !set.container.0[field].is_null() {
+                self.omit(name, "tsinfra starts and stops the database");
+            }
+        }
+        let granted = &set.container.0["securityContext"];
+        if granted["privileged"] == true || granted["capabilities"]["add"].is_array() {
+            self.omit("the container's privileges", "tsinfra's pods have none");
+        }
+    }
+
+    fn variables(&mut self) {
+        let (set, engine) = (&self.pool.set, driver(self.pool.set.engine));
+        let is_open = |name: &str| {
+            !self.pool.config.understood.contains(name) && !["POD_NAME", "TZ"].contains(&name)
+        };
+        let add = |all: &mut Self, name: &str, entry: Value| {
+            all.patch(
+                &format!("variable {name}"),
+                json!({ "containers": [{ "name": all.container, "env": [entry] }] }),
+            )
+        };
+        for (name, value) in set.resolved.env.iter().filter(|(name, _)| is_open(name)) {
+            match set.container.variable(name).filter(|it| it.field_path().is_some()) {
+                Some(variable) => add(self, name, variable.0.clone()),
+                None if looks_secret(name, value) => self.omit(
+                    &format!("variable {name}"),
+                    "its value looks secret. Read it from a Secret in `pod.patch`",
+                ),
+                None if name.contains('.') => self.omit(
+                    &format!("variable {name}"),
+                    "it holds a file. Add the lines that you need to `settings`",
+                ),
+                None => add(self, name, json!({ "name": name, "value": value.replace('$', "$$") })),
+            }
+        }
+        for variable in set
+            .container
+            .env()
+            .filter(|it| it.name().is_some_and(|name| !set.resolved.env.contains_key(name)))
+        {
+            let name = variable.name().unwrap_or_default();
+            match engine.info().known_settings.lines().find(|it| engine.setting_variable(it) == name).zip(variable.secret()) {
+                Some((setting, secret)) => self.add(&format!("setting {setting}"), json!({ "settings": { setting: { "secret": secret, "key": variable.secret_key() } } })),
+                None if variable.secret().is_some() && variable.secret() == self.cluster.database.credentials.as_deref() => {}
+                None => add(self, name, variable.0.clone()),
+            }
+        }
+        for source in set.container.env_sources().filter(|it| it.secret().is_some()) {
+            self.patch(
+                "envFrom",
+                json!({ "containers": [{ "name": self.container, "envFrom": [source.0] }] }),
+            );
+        }
+    }
+
+    /// Returns the pod's volumes that a container mounts.
+    fn volumes_of(&self, is_mounted: impl Fn(&str) -> bool) -> Option<Vec<Value>> {
+        let volumes = self
+            .pool
+            .set
+            .live
+            .as_set()
+            .template()
+            .volumes()
+            .filter(|it| it.name().is_some_and(&is_mounted));
+        Some(volumes.map(|it| it.0.clone()).collect::<Vec<Value>>()).filter(|it| !it.is_empty())
+    }
+
+    fn mounts(&mut self, own: &BTreeSet<&str>) {
+        let FoundPool { set, config, .. } = self.pool;
+        for mount in set.container.mounts() {
+            let path = mount.path().unwrap_or_default().trim_end_matches('/');
+            let is_inside = |file: &str| {
+                file.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+            };
+            let (read, unread): (Vec<&String>, Vec<&String>) = set
+                .resolved
+                .files
+                .keys()
+                .filter(|it| is_inside(it))
+                .partition(|it| config.understood.contains(*it));
+            let name = format!("the mount at {path}");
+            if set.template_names().any(|it| mount.name() == Some(it)) {
+                let holds_logs = is_inside(&config.log_dir)
+                    && self.pool.volumes.claim_templates.contains_key(&VolumeContent::Logs);
+                if !(own.contains(path) || is_inside(&config.data_dir) || holds_logs) {
+                    self.omit(
+                        &name,
+                        "its files stay in the volume, but new pods do not mount them",
+                    );
+                }
+            } else if read.is_empty() {
+                let volumes = self.volumes_of(|it| mount.name() == Some(it));
+                self.patch(&name, json!({ "volumes": volumes, "containers": [{ "name": self.container, "volumeMounts": [mount.0] }] }));
+            } else {
+                unread.iter().for_each(|file| {
+                    self.omit(
+                        &format!("file {file}"),
+                        "`settings` replace the configuration directory",
+                    )
+                });
+            }
+        }
+    }
+
+    fn other_containers(&mut self) {
+        let (set, template) = (&self.pool.set, self.pool.set.live.as_set().template());
+        let is_sidecar = |it: &ContainerView<'_>| it.restart_policy() == Some("Always");
+        for init in template.init_containers().filter(|it| !is_sidecar(it)) {
+            self.omit(
+                &format!("init container {}", init.name().unwrap_or_default()),
+                "it prepares the old start command. If you still need it, add it to `pod.patch`",
+            );
+        }
+        let sidecars = template
+            .containers()
+            .filter(|it| it.name() != set.container.name())
+            .map(|it| ("containers", it));
+        for (list, sidecar) in sidecars
+            .chain(template.init_containers().filter(is_sidecar).map(|it| ("initContainers", it)))
+        {
+            let name = format!("container {}", sidecar.name().unwrap_or_default());
+            if sidecar.literal_env().any(|(name, value)| looks_secret(name, value)) {
+                self.omit(&name, "one of its variables looks secret. Read it from a Secret, and add the container to `pod.patch`");
+                continue;
+            }
+            let volumes =
+                self.volumes_of(|volume| sidecar.mounts().any(|it| it.name() == Some(volume)));
+            self.patch(&name, json!({ list: [sidecar.0], "volumes": volumes }));
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! `tsinfra import`: writes a stack that describes a running cluster.
+
+use std::io::{self, IsTerminal as _};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use crate::cli::exit::{CommandError, Exit};
+use crate::cli::offline::init;
+use crate::cli::options::TargetOptions;
+use crate::cli::output::screen::Screen;
+use crate::cli::planning;
+use crate::cli::worlds::{self, AccessMode};
+use crate::plan::Connection;
+use crate::plan::invocation::quoted;
+use crate::stack::{self, Target};
+use crate::survey::import::{self, ImportError, ImportRequest};
+use crate::{live, render};
+
+pub(crate) const EXAMPLES: &str = "\
+Examples:
+  # Describe the database in namespace tsdb, take it over, and restart it when convenient
+  tsinfra import plant.toml -n tsdb
+  tsinfra apply plant.toml
+  tsinfra restart plant.toml
+
+  # Choose one of several clusters, and log in with the password in a Secret
+  tsinfra import plant.toml tdengine -n tsdb --credentials tdengine-root
+
+`import` only reads from Kubernetes and the database. The first `apply` takes the cluster over, and
+restarts nothing.";
+
+#[derive(Debug, Args)]
+pub(crate) struct ImportOptions {
+    /// Path of the file to create. Use `-` to print the stack instead
+    #[arg(value_name = "FILE", default_value = "stack.toml")]
+    file: PathBuf,
+    /// A StatefulSet or Helm release of the cluster, if the namespace has several clusters
+    #[arg(value_name = "SOURCE")]
+    source: Option<String>,
+    /// The Secret with the database's `user` and `password` [default: the vendor's password]
+    #[arg(long, value_name = "SECRET")]
+    credentials: Option<String>,
+    /// The cluster's name in the stack, which also names its new client Service [default: the engine]
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<String>,
+    /// Stack name [default: the directory name, followed by the file name unless it is stack.toml]
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+}
+
+pub(crate) fn run(
+    options: &ImportOptions,
+    target: &TargetOptions,
+    screen: &Screen,
+) -> Result<Exit, CommandError> {
+    init::refuse_existing(&options.file)?;
+    let name = init::stack_name(options.name.as_deref(), &options.file)?;
+    let missing = || {
+        CommandError::new(
+            "--namespace is required",
+            "name the database's namespace, as in `tsinfra import plant.toml -n tsdb`",
+        )
+    };
+    let namespace = target.namespace.as_deref().ok_or_else(missing)?;
+    if let Some(invalid) = [Some(namespace), options.cluster.as_deref()]
+        .into_iter()
+        .flatten()
+        .find(|it| !stack::is_dns_label(it))
+    {
+        return Err(CommandError::new(
+            format!("invalid name `{invalid}`"),
+            "use at most 63 lower-case letters, digits and dashes",
+        ));
+    }
+    let kubeconfig = target.kubeconfig.as_ref().map(|file| file.display().to_string());
+    let context =
+        target.context.clone().or_else(|| live::current_context(target.kubeconfig.as_deref()));
+    let (connection, declared) = match target.sandbox {
+        true => (Connection::Sandbox, Target::Sandbox),
+        false => (
+            Connection::Kubernetes { kubeconfig: kubeconfig.clone(), context: context.clone() },
+            Target::Kubernetes { kubeconfig, context },
+        ),
+    };
+    let world = worlds::open(&connection, None, AccessMode::ReadOnly, screen)?;
+    let request = ImportRequest {
+        stack: &name,
+        namespace,
+        target: declared,
+        source: options.source.as_deref(),
+        cluster: options.cluster.as_deref(),
+        credentials: options.credentials.as_deref(),
+    };
+    let runtime = planning::runtime()?;
+    let imported = match runtime.block_on(import::import(&world, &request)) {
+        Err(ImportError::Ambiguous(clusters)) if io::stdin().is_terminal() => {
+            let source = choose(&clusters)?;
+            runtime.block_on(import::import(
+                &world,
+                &ImportRequest { source: Some(&source), ..request },
+            ))
+        }
+        result => result,
+    };
+    let imported = imported.map_err(failure)?;
+    if options.file == Path::new("-") {
+        screen.print(&imported.text);
+        screen.note(render::stack::import::report(&imported, "stack.toml").trim_end());
+    } else {
+        init::create(&options.file, &imported.text)?;
+        let file = quoted(&options.file.display().to_string());
+        screen.print(&format!(
+            "Wrote {file}.\n\n{}",
+            render::stack::import::report(&imported, &file)
+        ));
+    }
+    Ok(Exit::Success)
+}
+
+fn choose(clusters: &[(String, String)]) -> Result<String, CommandError> {
+    let first = clusters.first().map_or("", |(name, _)| name);
+    let question = format!("The namespace has several clusters:\n{}\nWhich one?", list(clusters));
+    init::prompt("SOURCE", (&question, first), |answer| Ok(answer.to_owned()))
+}
+
+fn list(clusters: &[(String, String)]) -> String {
+    clusters
+        .iter()
+        .map(|(name, description)| format!("  {name}: {description}"))
+        .collect::<Vec<_>>()
+        .join("\n")
+}
+
+fn failure(error: ImportError) -> CommandError {
+    match error {
+        ImportError::Read(error) => error.into(),
+        ImportError::Refused(why) => CommandError::new(why.reason, why.help),
+        ImportError::Ambiguous(clusters) => {
+            let names: Vec<String> = clusters
+                .iter()
+                .map(|(name, description)| format!("`{name}` ({description})"))
+                .collect();
+            CommandError::new(
+                format!("the namespace has several clusters: {}", names.join(", ")),
+                "add one of these names after the file name",
+            )
+        }
+    }
+}
