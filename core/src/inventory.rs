@@ -130,6 +130,9 @@ pub struct ClusterState {
     /// The databases that a restore has started but not finished to fill. An empty name stands for the whole cluster.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub restoring: BTreeSet<String>,
+    /// True from the first step of an imported cluster's takeover until the first ordinary apply.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_taking_over: bool,
 }
 
 /// The last statement that changed the settings of a running member.

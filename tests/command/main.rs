@@ -10,6 +10,10 @@ mod inputs;
 mod golden;
 #[path = "../../db-engine/tests/pure/golden_file.rs"]
 mod golden_file;
+mod import;
+#[path = "../layouts/install.rs"]
+#[expect(dead_code, reason = "these tests import through the command")]
+mod layouts;
 mod init;
 mod installing;
 mod iotdb_start;

@@ -1,29 +1,49 @@
 //! Trials of the takeover of imported clusters, and of their later operations.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use tsinfra::apply::{self, lock_guard::LockRequest};
+use tsinfra::plan::PlanPurpose;
 use tsinfra::rehearsal::matrix::{self, TrialOperation};
 use tsinfra::rehearsal::soak::{exhaustive_cases, random_case, run_all};
+use tsinfra::survey::{self, PlanRequest};
 
 use crate::layouts::{self, LAYOUTS, REQUEST};
 use crate::simulated::block_on;
 
-/// Returns the operations on each layout. The first operation of a layout, `create`, is its takeover.
+/// Returns the operations on each layout. The takeover replaces the operation that creates the cluster.
 fn operations() -> Vec<TrialOperation> {
     let of_layout = |(name, yaml): (&str, &str)| {
         let sandbox = layouts::installed(yaml);
         let imported = layouts::import(&sandbox, &REQUEST).unwrap();
-        let mut all = block_on(matrix::operations_in(name, &imported.stack, sandbox.snapshot()));
-        let TrialOperation { name, base, stack, purpose, .. } = all.remove(0);
-        all.insert(
-            0,
-            block_on(TrialOperation::new(
-                name,
-                base,
-                stack,
-                purpose,
-                imported.consents.into_iter().collect(),
-            )),
+        let (base, consents) = (sandbox.snapshot(), Vec::from_iter(imported.consents));
+        let stack = tsinfra::stack::read(name, &imported.text).unwrap();
+        let request = PlanRequest {
+            stack: &stack,
+            digest: "",
+            purpose: PlanPurpose::Apply,
+            consents: &consents,
+        };
+        let plan = block_on(survey::plan(&sandbox, &request)).unwrap();
+        let lock = LockRequest {
+            holder: "anna".to_owned(),
+            purpose: "apply".to_owned(),
+            timeout: Duration::ZERO,
+        };
+        assert!(
+            block_on(apply::run(&sandbox, &plan, &lock, &AtomicBool::new(false), |_| (), |_| ()))
+                .is_complete(&plan)
         );
+        let mut all = block_on(matrix::operations_in(name, &stack, sandbox.snapshot()));
+        all[0] = block_on(TrialOperation::new(
+            format!("{name}: take over"),
+            base,
+            stack.clone(),
+            PlanPurpose::Apply,
+            consents,
+        ));
         all
     };
     LAYOUTS.into_iter().flat_map(of_layout).collect()
@@ -34,9 +54,21 @@ fn operations() -> Vec<TrialOperation> {
 fn imported_clusters_survive_faults() {
     let operations = operations();
     let broken = operations.iter().filter(|it| !it.baseline.violations.is_empty());
-    assert_eq!(broken.map(|it| (&it.name, &it.baseline.violations)).collect::<Vec<_>>(), []);
+    let broken: Vec<String> =
+        broken.map(|it| format!("{}: {}", it.name, it.baseline.violations.join("; "))).collect();
+    assert!(
+        broken.is_empty(),
+        "{}",
+        broken.join(
+            "
+"
+        )
+    );
     let mut injections = exhaustive_cases(&operations);
-    injections.retain(|(index, _)| operations[*index].name.ends_with(": create"));
+    // Every fault at every request of two takeovers, and a random sample of all operations.
+    let is_exhaustive =
+        |name: &str| ["iotdb-chart: take over", "tdengine-manifests: take over"].contains(&name);
+    injections.retain(|(index, _)| is_exhaustive(&operations[*index].name));
     injections.extend((0..1500).map(|seed| random_case(&operations, seed)));
     let (tally, failures) = run_all(&operations, &injections);
     if let Some(first) = failures.first() {

@@ -60,6 +60,13 @@ pub fn overlap_warnings(desired: &Desired, observed: &Observed) -> Vec<String> {
     let budgets = observed.of_kind(Kind::PodDisruptionBudget);
     let foreign: Vec<_> = budgets
         .filter(|(key, live)| !desired.objects.contains_key(key) && !live.is_terminating())
+        // The plan deletes an undeclared budget that the takeover of a cluster has labeled.
+        .filter(|(key, _)| {
+            observed
+                .inventory
+                .as_ref()
+                .is_none_or(|it| it.items.get(key).is_none_or(|item| item.released))
+        })
         .collect();
     for pool in desired.clusters.values().flat_map(|cluster| &cluster.pools) {
         let Some(labels) = pod_labels(desired, pool) else { continue };

@@ -2,6 +2,7 @@
 
 mod container;
 pub mod owners;
+mod related;
 
 use std::collections::BTreeMap;
 
@@ -11,11 +12,11 @@ use db_engine::engine::{COPY_THE_DATA, ForeignConfig, ForeignContainer, Topology
 use serde_json::Value;
 
 pub use container::{config_maps, has_image_word};
+pub use related::{numeric_ports, objects, selecting};
 
 use super::{DatabaseScope, LiveObject, Observed};
 use crate::k8s::object::{
-    ANNOTATION_TEMPLATE_REVISION, Kind, LABEL_INHERITED, LABEL_STACK, Labels, ObjectKey,
-    claim_templates, text_map,
+    ANNOTATION_TEMPLATE_REVISION, Kind, LABEL_STACK, Labels, ObjectKey, claim_templates, text_map,
 };
 use crate::k8s::views::{ContainerView, ObjectView};
 use crate::stack::{Cluster, Stack};
@@ -162,23 +163,31 @@ pub fn awaiting_takeover<'a>(
     stack: &'a Stack,
     observed: &'a Observed,
 ) -> impl Iterator<Item = &'a Cluster> {
-    let is_due = |set: ObjectKey| {
-        let mut pods =
-            observed.pods_of(&set).map(|(_, pod)| pod).filter(|pod| !pod.is_terminating());
-        match observed.objects.get(&set) {
-            Some(live) if is_foreign_set(&stack.name, live) => true,
-            // The previous StatefulSet can replace a pod after the pods were labeled.
-            Some(live) => {
-                live.label(LABEL_STACK) == Some(&stack.name)
-                    && pods.any(|pod| pod.label(LABEL_STACK).is_none())
+    let is_due = move |cluster: &&Cluster| {
+        let state = observed.inventory.as_ref().and_then(|it| it.clusters.get(&cluster.name));
+        let has_begun = state.is_some_and(|it| it.is_taking_over);
+        let is_unlabeled = |live: &LiveObject| live.label(LABEL_STACK).is_none();
+        let is_pending = |set: ObjectKey| {
+            let mut pods =
+                observed.pods_of(&set).map(|(_, pod)| pod).filter(|pod| !pod.is_terminating());
+            match observed.objects.get(&set) {
+                Some(live) if is_foreign_set(&stack.name, live) => true,
+                // The previous StatefulSet can replace a pod after the pods were labeled.
+                Some(live) => {
+                    live.label(LABEL_STACK) == Some(&stack.name) && pods.any(is_unlabeled)
+                }
+                None => pods.any(|pod| {
+                    pod.metadata().owners().len() == 0 && (has_begun || is_unlabeled(pod))
+                }),
             }
-            None => pods.any(|pod| {
-                pod.metadata().owners().len() == 0
-                    && (pod.label(LABEL_INHERITED).is_some() || pod.label(LABEL_STACK).is_none())
-            }),
-        }
+        };
+        inherited_sets(stack, cluster).any(is_pending)
+            || has_begun
+                && objects(stack, observed, cluster).iter().any(|(key, live)| {
+                    key.kind != Kind::PersistentVolumeClaim && is_unlabeled(live)
+                })
     };
-    stack.clusters.values().filter(move |cluster| inherited_sets(stack, cluster).any(is_due))
+    stack.clusters.values().filter(is_due)
 }
 
 /// Returns the means to query a database through the pods with `labels`, which need not have tsinfra's labels.
@@ -203,80 +212,14 @@ pub fn database(
     }
 }
 
-/// Returns the unmanaged objects of a kind whose label selector matches the labels of one of `pods`.
-pub fn selecting<'a>(
-    observed: &'a Observed,
-    kind: Kind,
-    pods: &[Labels],
-) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> {
-    observed.of_kind(kind).filter(move |(_, live)| {
-        let selector = &live.value["spec"]["selector"];
-        let selector = if kind == Kind::Service {
-            serde_json::json!({ "matchLabels": selector })
-        } else {
-            selector.clone()
-        };
-        let is_empty = text_map(Some(&selector["matchLabels"])).is_empty()
-            && selector["matchExpressions"].is_null();
-        live.label(LABEL_STACK).is_none()
-            && !is_empty
-            && pods.iter().any(|labels| crate::k8s::views::matches_selector(&selector, labels))
-    })
-}
-
-/// Returns the objects that the takeover of a cluster changes, apart from its pods: StatefulSets, PVCs, Services and budgets.
-pub fn objects<'a>(
-    stack: &Stack,
-    observed: &'a Observed,
-    cluster: &Cluster,
-) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
-    let sets: Vec<ObjectKey> = inherited_sets(stack, cluster).collect();
-    let pods: Vec<Labels> = sets
-        .iter()
-        .flat_map(|set| observed.pods_of(set))
-        .map(|(_, pod)| text_map(pod.metadata().labels()))
-        .collect();
-    let services = cluster
-        .inherited
-        .services
-        .keys()
-        .map(|name| ObjectKey::namespaced(Kind::Service, &stack.namespace, name));
-    // The PVC of a member that has left is not taken over. A plan would delete it as the rest of a scale-in.
-    let is_member = |pod: &str| {
-        observed.objects.contains_key(&ObjectKey::namespaced(Kind::Pod, &stack.namespace, pod))
-            || observed.topology(&cluster.name).is_some_and(|it| it.lists_host(pod))
-    };
-    let claims = sets.iter().flat_map(|set| observed.claims_of(set)).map(|(key, _)| key.clone());
-    let claims = claims.filter(|key| stack.names.member_of_claim(key).is_some_and(is_member));
-    let budgets = selecting(observed, Kind::PodDisruptionBudget, &pods).map(|(key, _)| key.clone());
-    let keys: Vec<ObjectKey> =
-        claims.chain(services).chain(budgets).chain(sets.iter().cloned()).collect();
-    keys.iter().filter_map(|key| observed.objects.get_key_value(key)).collect()
-}
-
-/// Returns a Service's ports with numeric targets. tsinfra's pod template has different port names than `pods`.
-pub fn numeric_ports(service: &LiveObject, pods: &[&LiveObject]) -> Value {
-    let selector = text_map(Some(&service.value["spec"]["selector"]));
-    let selected = pods.iter().filter(|pod| pod.has_labels(&selector));
-    let declared: Vec<&Value> =
-        selected.flat_map(|pod| pod.as_pod().containers()).flat_map(ContainerView::ports).collect();
-    let numeric = |port: &Value| {
-        let mut port = port.clone();
-        if let Some(named) =
-            declared.iter().find(|it| it["name"].is_string() && it["name"] == port["targetPort"])
-        {
-            port["targetPort"] = named["containerPort"].clone();
-        }
-        port
-    };
-    service.value["spec"]["ports"]
-        .as_array()
-        .map_or(Value::Null, |ports| ports.iter().map(numeric).collect())
-}
-
 /// Returns the release that a database reports, as a stack's `version`. `None` if it reports only a build.
 pub fn release(engine: EngineKind, topology: &Topology) -> Option<&str> {
     let version = topology.version.trim_start_matches(['v', 'V']);
+    // TDengine appends its kind of build, as in `3.3.6.6.alpha`.
+    let is_build =
+        |(dot, _): &(usize, &str)| !version[dot + 1..].starts_with(|it: char| it.is_ascii_digit());
+    let version =
+        version.match_indices('.').find(is_build).map_or(version, |(dot, _)| &version[..dot]);
     version
         .starts_with(|it: char| it.is_ascii_digit())
         .then(|| driver(engine).normalize_version(version))

@@ -9,7 +9,7 @@ use db_engine::replication::{Gauges, ReplicationReport};
 use serde_json::Value;
 
 use super::{DatabaseScope, LiveObject, Observed, ReadScope};
-use crate::k8s::object::{Kind, ObjectKey};
+use crate::k8s::object::{Kind, LABEL_INHERITED, ObjectKey};
 use crate::k8s::views::PodView;
 use crate::names;
 
@@ -65,7 +65,13 @@ pub fn unclean_stop(database: &DatabaseScope, pod: &LiveObject) -> Option<String
         && lag_source(database, &pod.value) != LagSource::Synchronous;
     let pod = is_at_risk.then(|| pod.as_pod())?;
     // Ignore injected sidecars.
-    let name = pod.containers().find(|container| container.has_port(database.port))?.name();
+    // An imported pod need not declare the port.
+    let imported = || pod.metadata().label(LABEL_INHERITED).and(pod.main_container());
+    let name = pod
+        .containers()
+        .find(|container| container.has_port(database.port))
+        .or_else(imported)?
+        .name();
     let own = pod.statuses().filter(|status| status.name() == name);
     let terminations: Vec<&Value> =
         own.flat_map(|it| [it.termination(), it.last_termination()]).flatten().collect();

@@ -84,6 +84,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     for (name, cluster) in input.desired.clusters.iter().filter(|(name, _)| is_targeted(name)) {
         let entry = inventory.clusters.entry(name.clone()).or_default();
         entry.protect = cluster.protect;
+        entry.is_taking_over = false;
         if plan.purpose == PlanPurpose::Apply {
             fixed_settings::store_in_inventory(input, name, entry);
             // A partial plan may create the members without the restore, which then stays due.

@@ -381,8 +381,10 @@ pub fn summary(plan: &Plan, paint: Paint) -> String {
     let what = match plan.purpose {
         PlanPurpose::Apply | PlanPurpose::Destroy | PlanPurpose::Refresh => {
             let optional_count = optional_count(sum.replace, "to re-create");
+            let adopted =
+                if sum.adopt > 0 { format!("{} to adopt, ", sum.adopt) } else { String::new() };
             format!(
-                "{} to add, {} to change,{optional_count} {} to destroy",
+                "{adopted}{} to add, {} to change,{optional_count} {} to destroy",
                 sum.add, sum.change, sum.destroy
             )
         }

@@ -43,15 +43,13 @@ pub async fn operations(name: &str, stack: &Stack) -> Vec<TrialOperation> {
     operations_in(name, stack, initial_world(stack)).await
 }
 
-/// Like [`operations`], starting from a simulated cluster that may already run the database that the stack imports.
+/// Like [`operations`], starting from `empty`, in which the stack may already have taken a database over.
 pub async fn operations_in(name: &str, stack: &Stack, empty: SimCluster) -> Vec<TrialOperation> {
     let consents: Vec<String> =
         stack.clusters.keys().map(|cluster| format!("cluster.{cluster}")).collect();
     let created = with_data(after_apply(&empty, stack).await);
     let wider = changed(stack, scale_out);
-    let is_imported =
-        stack.clusters.values().flat_map(|it| it.pools.values()).any(|it| it.inherited.is_some());
-    let grown = with_data(after_apply(if is_imported { &created } else { &empty }, &wider).await);
+    let grown = with_data(after_apply(&empty, &wider).await);
     let narrower = changed(&wider, scale_in);
     let lighter = changed(stack, change_resources);
     let newer = changed(stack, upgrade);
@@ -382,7 +380,7 @@ fn replace_pool(stack: &mut Stack) {
     cluster.pools.remove(&old.name);
     if let Ok(size) = (old.data.size.bytes() / 2).to_string().parse() {
         let data = Storage { size, ..old.data.clone() };
-        cluster.pools.insert(name.clone(), Pool { name, data, ..old });
+        cluster.pools.insert(name.clone(), Pool { name, data, inherited: None, ..old });
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod refusals;
 
+use proptest::prelude::*;
 use tsinfra::plan::step::Action;
 use tsinfra::survey::import::Imported;
 use tsinfra::survey::requested;
@@ -211,4 +212,38 @@ fn a_new_pool_joins_under_the_inherited_cluster_name_and_ports() {
         Some("confignode-0.confignode-svc.tsdb:22277")
     );
     assert_eq!(variable("cluster_name").as_deref(), Some("defaultCluster"));
+}
+
+#[test]
+fn the_release_omits_the_kind_of_build() {
+    for (reported, release) in [
+        ("3.3.6.6.alpha", Some("3.3.6.6")),
+        ("2.0.1-beta", Some("2.0.1-beta")),
+        ("V3.2.1", Some("3.2.1")),
+        ("g1234", None),
+    ] {
+        let topology =
+            db_engine::engine::Topology { version: reported.to_owned(), ..Default::default() };
+        assert_eq!(
+            tsinfra::observed::foreign::release(
+                db_engine::cluster::EngineKind::Tdengine,
+                &topology
+            ),
+            release
+        );
+    }
+}
+
+proptest! {
+    #![proptest_config(config(64))]
+
+    #[test]
+    fn text_from_the_cluster_stays_text(text in "[a-z\"'\\\\$#{}=\n\t\u{7f}\u{a0}“”，中]{0,12}") {
+        let text = format!("<{text}${{inputs.x}}>");
+        let quoted = serde_json::to_string(&text).unwrap().replace('\u{7f}', "\\u007f");
+        let sandbox = installed(&layout("tdengine-chart").replace("\"plant-oncall ${night}\"", &quoted));
+        let imported = stack(&layouts::import(&sandbox, &REQUEST).unwrap().text);
+        let service = imported.clusters["tdengine"].inherited.services.values().next().unwrap();
+        prop_assert_eq!(&service.annotations["contact"], &text);
+    }
 }

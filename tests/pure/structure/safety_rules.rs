@@ -19,6 +19,7 @@ const RULES: &[Rule] = &[
     Rule(1, "tsinfra never changes or deletes an object that the stack does not own.", &[
         ("ownership by labels or recorded uid", &["isolated::ownership_requires_labels_or_inventory_uid"]),
         ("refusal `foreign`", &["cases/stranger-object"]),
+        ("refusal `import`", &["import::refusals::takeover_refuses_a_stack_that_differs_from_the_cluster"]),
         ("refusal `conflict`", &["cases/conflict-with-controller"]),
         ("force only against other managers", &["isolated::update_without_conflicts_is_not_forced"]),
         ("no stack owns a namespace", &["isolated::labeled_namespace_is_not_owned"]),

@@ -150,7 +150,7 @@ impl Audit<'_> {
         if self.cluster.durability == Some(Durability::Async) {
             self.add(
                 "The database acknowledges a write before it is on disk. A crash can lose acknowledged rows.".to_owned(),
-                "Set `durability = \"sync\"` after the first apply. The change causes a rolling restart.",
+                "Set `durability = \"sync\"` after the first apply. The change causes a rolling restart. Earlier crashes left no record, so run `tsinfra repair STACK POD` for each DataNode that was ever killed, before you scale in.",
             );
         }
     }

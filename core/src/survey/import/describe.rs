@@ -1,10 +1,9 @@
 //! Describes a foreign cluster as a stack: its version, pools, volumes and Services.
 
+mod pool;
 mod settings;
 
-use std::collections::BTreeMap;
-
-use db_engine::cluster::{Role, VolumeContent};
+use db_engine::cluster::Role;
 use db_engine::drivers::driver;
 use db_engine::engine::{COPY_THE_DATA, Unsupported};
 use serde_json::{Value, json};
@@ -12,10 +11,8 @@ use serde_json::{Value, json};
 use super::document::StackDocument;
 use super::{FoundCluster, FoundPool, ImportRequest, pod};
 use crate::desired::members;
-use crate::k8s::object::{Kind, Labels, ObjectKey, text_map};
-use crate::names::{self, claim_name};
+use crate::k8s::object::{Kind, Labels, ObjectKey};
 use crate::observed::{LiveObject, foreign};
-use crate::plan::actions::expansion::bytes;
 use crate::stack::{Stack, Target};
 
 const HEADER: &str = "# Written by `tsinfra import`. `tsinfra explain KEY` describes a key.\n";
@@ -44,7 +41,7 @@ pub(super) fn stack(
         );
     }
     for pool in &cluster.pools {
-        document.add(&pool_table(cluster, pool, &services)?);
+        document.add(&pool::table(cluster, pool, &services)?);
     }
     let defaults = parse(&document)?;
     document.add(&cluster.at(image(cluster, &defaults)));
@@ -124,81 +121,6 @@ fn service(cluster: &FoundCluster<'_>, live: &LiveObject) -> Value {
         foreign::numeric_ports(live, &cluster.pods().collect::<Vec<_>>()),
     );
     json!({ "spec": spec, "annotations": pod::own_annotations(live.metadata().annotations()) })
-}
-
-fn pool_table(
-    cluster: &FoundCluster<'_>,
-    pool: &FoundPool<'_>,
-    services: &[(&ObjectKey, &LiveObject)],
-) -> Result<Value, Unsupported> {
-    // New pods must match every Service that the old pods match.
-    let (mut selector, labels) = (pool.set.selector(), pool.set.pod_labels());
-    let selectors =
-        services.iter().map(|(_, live)| text_map(Some(&live.value["spec"]["selector"])));
-    selector.extend(
-        selectors
-            .filter(|it| it.iter().all(|(name, value)| labels.get(name) == Some(value)))
-            .flatten(),
-    );
-    let templates: BTreeMap<&str, &String> = pool
-        .volumes
-        .claim_templates
-        .iter()
-        .map(|(content, name)| (content.as_str(), name))
-        .collect();
-    let inherited = json!({
-        "stateful_set": pool.set.key.name, "domain": pool.domain, "selector": selector, "claim_templates": templates, "paths": pod::paths(pool),
-    });
-    let keys = json!({ "role": pool.config.role.as_str(), "nodes": pool.nodes, "resources": pod::resources(pool), "inherited": inherited });
-    let mut table = StackDocument::default();
-    table.add(&cluster.at_pool(pool, keys));
-    for (content, template) in &pool.volumes.claim_templates {
-        let (tier, keys, size) = volume(cluster, pool, template)?;
-        let storage = json!({ "tier": tier, "size": size });
-        let storage = if *content == VolumeContent::Data {
-            storage
-        } else {
-            json!({ content.as_str(): storage })
-        };
-        table.add(&json!({ "storage": { tier: keys } }));
-        table.add(&cluster.at_pool(pool, json!({ "storage": storage })));
-    }
-    Ok(table.into_fragment())
-}
-
-/// Returns the tier's name and keys, and the size, of the PVCs from a claim template. PVCs may have been expanded since.
-fn volume<'a>(
-    cluster: &FoundCluster<'a>,
-    pool: &FoundPool<'_>,
-    template: &str,
-) -> Result<(String, Value, &'a str), Unsupported> {
-    let key = |ordinal| ObjectKey {
-        kind: Kind::PersistentVolumeClaim,
-        name: claim_name(template, &names::pod(pool.set.key, ordinal).name),
-        ..pool.set.key.clone()
-    };
-    let claims: Vec<&LiveObject> =
-        (0..pool.nodes).filter_map(|ordinal| cluster.observed.objects.get(&key(ordinal))).collect();
-    let class_of = |claim: &&'a LiveObject| claim.as_claim().class_name().unwrap_or_default();
-    let class = claims.first().map(class_of).unwrap_or_default();
-    if claims.iter().any(|it| class_of(it) != class) {
-        return Err(Unsupported::new(
-            format!("cannot take over {}: its PVCs have different StorageClasses", pool.set.key),
-            COPY_THE_DATA,
-        ));
-    }
-    let size = claims
-        .iter()
-        .filter_map(|it| it.as_claim().request())
-        .min_by_key(|it| bytes(it))
-        .unwrap_or_default();
-    let live = cluster.observed.objects.get(&ObjectKey::cluster_scoped(Kind::StorageClass, class));
-    let reclaim = live
-        .map_or("Retain", |it| it.as_class().reclaim_policy().unwrap_or("Delete"))
-        .to_lowercase();
-    let name: String = class.replace('.', "-").chars().take(30).collect();
-    let name = if class.is_empty() { "static" } else { name.trim_end_matches('-') };
-    Ok((name.to_owned(), json!({ "kind": "csi", "class": class, "reclaim": reclaim }), size))
 }
 
 /// Returns the `image` keys. A tag that does not name the running release is replaced by the vendor's tag for that release.

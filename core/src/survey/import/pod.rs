@@ -1,6 +1,6 @@
-//! Carries a foreign pod template over into a pool's `resources` and `pod` keys.
+//! Carries a foreign pod template over into a pool's `pod` keys.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use db_engine::cluster::VolumeContent;
 use db_engine::drivers::driver;
@@ -12,7 +12,6 @@ use super::{FoundCluster, FoundPool};
 use crate::desired::members;
 use crate::k8s::object::{Labels, text_map};
 use crate::k8s::views::ContainerView;
-use crate::plan::actions::expansion::bytes;
 use crate::stack::Stack;
 
 /// The pod fields that other keys or tsinfra's pod template cover.
@@ -29,7 +28,10 @@ const COVERED: [&str; 11] = [
     "enableServiceLinks",
     "nodeSelector",
 ];
-const DEFAULTS: [(&str, &str); 3] = [
+/// The fields of pods and containers that have their default values.
+const DEFAULTS: [(&str, &str); 5] = [
+    ("terminationMessagePath", "/dev/termination-log"),
+    ("terminationMessagePolicy", "File"),
     ("dnsPolicy", "ClusterFirst"),
     ("schedulerName", "default-scheduler"),
     ("serviceAccountName", "default"),
@@ -47,9 +49,6 @@ const TOOL_MARKS: [&str; 8] = [
     "service.kubernetes.io/",
 ];
 
-/// The `subPath` of the directories that tsinfra's pod templates mount besides the data and the logs.
-const OTHER_DIRECTORIES: [(&str, &str); 1] = [("/iotdb/ext", "ext")];
-
 /// Returns the labels or annotations that the user set, or `None` if there are none.
 pub(super) fn own_annotations(all: Option<&Value>) -> Option<Labels> {
     let mut own = text_map(all);
@@ -57,29 +56,6 @@ pub(super) fn own_annotations(all: Option<&Value>) -> Option<Labels> {
         !TOOL_MARKS.iter().any(|it| name.starts_with(it)) && !looks_secret(name, value)
     });
     Some(own).filter(|it| !it.is_empty())
-}
-
-pub(super) fn paths(pool: &FoundPool<'_>) -> BTreeMap<String, String> {
-    let others = OTHER_DIRECTORIES.iter().filter_map(|(dir, usual)| {
-        Some(((*dir).to_owned(), pool.set.locate(dir).filter(|it| it.1 != *usual)?.1))
-    });
-    pool.volumes.paths.clone().into_iter().chain(others).collect()
-}
-
-/// Returns the pool's `resources`. The memory limit is at least the engine's minimum, because tsinfra sizes the process by it.
-pub(super) fn resources(pool: &FoundPool<'_>) -> Option<Value> {
-    let least = driver(pool.set.engine).min_memory_bytes(pool.config.role);
-    let amounts = |bound: &str| {
-        let amount = |name: &str| pool.set.container.resource(bound, name);
-        let is_limit =
-            bound == "limits" || pool.set.container.resource("limits", "memory").is_none();
-        let memory = amount("memory").filter(|it| !is_limit || bytes(it) >= least);
-        let all = json!({ "cpu": amount("cpu"), "memory": memory, "ephemeral_storage": amount("ephemeral-storage") });
-        all.as_object().is_some_and(|it| !it.values().all(Value::is_null)).then_some(all)
-    };
-    let (requests, limits) = (amounts("requests"), amounts("limits"));
-    (requests.is_some() || limits.is_some())
-        .then(|| json!({ "requests": requests, "limits": limits }))
 }
 
 struct TemplateParts<'a> {
@@ -298,7 +274,12 @@ impl TemplateParts<'_> {
             }
             let volumes =
                 self.volumes_of(|volume| sidecar.mounts().any(|it| it.name() == Some(volume)));
-            self.patch(&name, json!({ list: [sidecar.0], "volumes": volumes }));
+            let mut fields = sidecar.0.as_object().cloned().unwrap_or_default();
+            fields.retain(|name, value| {
+                *value != json!({})
+                    && !DEFAULTS.iter().any(|(field, default)| field == name && value == default)
+            });
+            self.patch(&name, json!({ list: [fields], "volumes": volumes }));
         }
     }
 }

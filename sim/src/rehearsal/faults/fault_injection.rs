@@ -81,7 +81,12 @@ impl FaultInjection<'_> {
     /// Simulates the loss of all disks: the members restart as a different database.
     fn reset_databases(&self, cluster: &mut SimCluster) {
         cluster.databases.clear();
-        for pod in self.owned_objects(cluster, Kind::Pod) {
+        // The pods of an imported cluster have no labels before its takeover.
+        let unlabeled = cluster
+            .of_kind(Kind::Pod)
+            .filter(|(_, pod)| pod["metadata"]["labels"][LABEL_STACK].is_null());
+        let unlabeled: Vec<ObjectKey> = unlabeled.map(|(key, _)| key.clone()).collect();
+        for pod in self.owned_objects(cluster, Kind::Pod).into_iter().chain(unlabeled) {
             cluster.crash(&pod, Duration::from_secs(1));
         }
     }

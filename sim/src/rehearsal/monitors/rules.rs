@@ -42,7 +42,9 @@ impl SafetyMonitor {
     pub fn new(cluster: &SimCluster, stack: &Stack) -> Self {
         let inventory = cluster.get(&Inventory::key(&stack.namespace, &stack.name));
         let inventory = inventory.and_then(|inventory| Inventory::from_config_map(inventory).ok());
-        let index = inventory.as_ref().map(|it| it.pools.clone()).unwrap_or_default();
+        let index = inventory
+            .as_ref()
+            .map_or_else(|| with_initial_names(stack).names, |it| it.pools.clone());
         let names = inventory
             .map_or_else(|| with_initial_names(stack).renames, |inventory| inventory.names);
         let retained = stack.storage.values().filter(|tier| tier.reclaim == Reclaim::Retain);
@@ -145,7 +147,8 @@ impl SafetyMonitor {
             }
             Action::Purge { claim, .. } => self.check_purge(cluster, actor, object, claim),
             Action::Relabel { labels, .. } => self.check_relabel(live, object, labels),
-            Action::TakeOver { .. } => {
+            Action::TakeOver { patch, .. } => {
+                self.bootstrapped.insert(label(patch, LABEL_CLUSTER).to_owned());
                 if live.is_some_and(|live| !["", &self.stack].contains(&label(live, LABEL_STACK))) {
                     self.report(format!("rule 1: {object} of another stack is taken over"));
                 }

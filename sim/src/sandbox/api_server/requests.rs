@@ -172,6 +172,12 @@ pub(crate) fn edit(
     let mut new = LiveObject::clone(&live);
     let value = new.value_mut();
     merge_patch(value, patch);
+    // The API server omits an empty map.
+    if let Some(metadata) = value["metadata"].as_object_mut() {
+        metadata.retain(|name, it| {
+            name != "annotations" || it.as_object().is_none_or(|it| !it.is_empty())
+        });
+    }
     restore_server_fields(&live.value, value);
     defaults::apply_defaults(key, value);
     transfer_ownership(manager, &live.value, &mut new);

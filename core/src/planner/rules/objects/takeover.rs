@@ -14,18 +14,26 @@ use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::refusal::RefusalDraft;
-use crate::stack::Cluster;
+use crate::stack::{Cluster, Pool};
 
 pub use layout::dry_run_key;
 
 const IMPORT_AGAIN: &str = "run `tsinfra import` again, and apply the stack before you change it";
 
-/// Checks a cluster that still has a StatefulSet of its previous owner.
-pub fn check(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
+/// Checks a cluster before its takeover starts or continues.
+pub fn check(input: &PlanInput<'_>, cluster: &Cluster, has_begun: bool) -> Findings {
     let mut found = check_owners(input, cluster);
-    found.merge(check_database(input, cluster));
-    for pool in cluster.pools.values() {
-        found.merge(layout::check(input, cluster, pool));
+    let PlanInput { stack, observed, .. } = *input;
+    let is_own = |pool: &&Pool| {
+        let key = stack.stateful_set(&cluster.name, &pool.name);
+        observed.objects.get(&key).is_some_and(|it| {
+            !foreign::is_foreign_set(&stack.name, it)
+                && it.has_stack_labels(&stack.name, &stack.namespace, &key)
+        })
+    };
+    for pool in cluster.pools.values().filter(|it| !is_own(it)) {
+        found.merge(check_database(input, cluster));
+        found.merge(layout::check(input, cluster, pool, has_begun));
     }
     found
 }

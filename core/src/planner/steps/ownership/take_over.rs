@@ -4,30 +4,27 @@
 //! container beside tsinfra's. The plan therefore deletes the StatefulSet without its pods, and creates a new one that adopts
 //! them. The next plan adds the remaining objects.
 
+mod patches;
+
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::desired::{Desired, labels, members};
-use crate::inventory::{Inventory, InventoryItem};
-use crate::k8s::object::{
-    ANNOTATION_CONTAINER, ANNOTATION_PENDING_RESTART, Kind, LABEL_INHERITED, LABEL_POOL, Labels,
-    ObjectKey,
-};
-use crate::observed::foreign::owners::{self, PreviousOwner};
-use crate::observed::foreign::{self, ForeignSet, is_foreign_set};
-use crate::observed::{LiveObject, Observed};
-use crate::plan::actions::takeover::changes;
+use crate::desired::{Desired, members};
+use crate::inventory::Inventory;
+use crate::k8s::object::{ANNOTATION_PENDING_RESTART, ObjectKey};
+use crate::observed::Observed;
+use crate::observed::foreign::{self, is_foreign_set};
 use crate::plan::rule::Rule;
 use crate::plan::selection::Selection;
 use crate::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use crate::plan::{Change, ChangeOperation, Plan, PlanPurpose};
 use crate::planner::draft::{PlanDraft, create_id};
+use crate::planner::facts::membership::orphans;
 use crate::planner::input::PlanInput;
-use crate::planner::rules::databases::fixed_settings;
+use crate::planner::rules::databases::{database_identity, fixed_settings};
 use crate::planner::rules::objects::takeover;
 use crate::planner::state;
-use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 use crate::stack::{Cluster, Pool, RequestedOperation, Stack};
 use crate::wording::count;
 use crate::world::DryRunRequest;
@@ -107,21 +104,17 @@ impl Takeover<'_, '_> {
         let mut pools: Vec<(&Pool, ObjectKey)> =
             pools.map(|pool| (pool, stack.stateful_set(&cluster.name, &pool.name))).collect();
         let entry = self.inventory.clusters.entry(cluster.name.clone()).or_default();
-        let has_begun = !entry.cluster_id.is_empty();
+        let has_begun = std::mem::replace(&mut entry.is_taking_over, true);
         entry.protect = desired.clusters.get(&cluster.name).is_some_and(|it| it.protect);
         fixed_settings::store_in_inventory(self.input, &cluster.name, entry);
         // Nothing may delay the StatefulSet of pods that an interrupted takeover left without one.
-        let is_unfinished = |set: &ObjectKey| {
-            observed.objects.get(set).is_none_or(|live| !is_foreign_set(&stack.name, live))
-        };
+        let is_missing = |set: &ObjectKey| !observed.objects.contains_key(set);
         let mut after = BTreeSet::new();
-        if has_begun
-            && (pools.iter().any(|(_, set)| !observed.objects.contains_key(set))
-                || pools.iter().all(|(_, set)| is_unfinished(set)))
-        {
-            pools.retain(|(_, set)| is_unfinished(set));
+        if has_begun && pools.iter().any(|(_, set)| is_missing(set)) {
+            pools.retain(|(_, set)| is_missing(set));
+            self.plan.findings.merge(database_identity::check(self.input));
         } else {
-            self.plan.findings.merge(takeover::check(self.input, cluster));
+            self.plan.findings.merge(takeover::check(self.input, cluster, has_begun));
             after = self.disarm_owners();
         }
         let pods = pools
@@ -134,135 +127,17 @@ impl Takeover<'_, '_> {
         }
     }
 
-    /// Takes over all objects except the pods. Returns the steps.
-    fn disarm_owners(&mut self) -> BTreeSet<StepId> {
-        let PlanInput { stack, observed, .. } = *self.input;
-        let objects = foreign::objects(stack, observed, self.cluster);
-        let mut after = BTreeSet::new();
-        let is_owned = |live: &LiveObject| {
-            PreviousOwner::of(live).iter().any(|it| matches!(it, PreviousOwner::Operator { .. }))
-        };
-        for (key, live) in objects.iter().filter(|(_, live)| is_owned(live)) {
-            let texts = (
-                format!("remove the owner references of {key}"),
-                "deleting the operator's resource would delete the object",
-            );
-            let patch = json!({ "metadata": { "ownerReferences": null } });
-            after.extend(self.patch(
-                StepName::Disarm(key).into(),
-                (key, live),
-                patch,
-                texts,
-                &BTreeSet::new(),
-            ));
-        }
-        let released = after.clone();
-        let previous: BTreeSet<PreviousOwner> =
-            objects.iter().flat_map(|(_, live)| PreviousOwner::of(live)).collect();
-        for (key, live) in previous.iter().flat_map(|it| it.records(observed)) {
-            let texts = (
-                format!("hide {key} from Helm, and keep its content"),
-                "`helm uninstall` would delete the database",
-            );
-            after.extend(self.patch(
-                StepName::Disarm(key).into(),
-                (key, live),
-                owners::hide_record(),
-                texts,
-                &released,
-            ));
-        }
-        // Helm's annotations lead to its records, so they stay until the records are hidden.
-        let disarmed = after.clone();
-        for (key, live) in objects {
-            let (patch, because) = self.adoption_patch(key, live);
-            let is_inherited =
-                key.kind == Kind::PersistentVolumeClaim && !stack.names.is_log_claim(key);
-            let item = InventoryItem {
-                uid: live.uid().to_owned(),
-                is_inherited,
-                ..InventoryItem::default()
-            };
-            self.inventory.items.insert(key.clone(), item);
-            if let Some(id) = self.patch(
-                StepName::Relabel(key).into(),
-                (key, live),
-                patch,
-                (format!("take over {key}"), because),
-                &disarmed,
-            ) {
-                after.insert(id);
-                self.record(key, ChangeOperation::Adopt, because);
-            }
-        }
-        after
-    }
-
-    fn adoption_patch(&self, key: &ObjectKey, live: &LiveObject) -> (Value, &'static str) {
-        let PlanInput { stack, desired, .. } = *self.input;
-        let manifest = |key: &ObjectKey| desired.objects.get(key).map(|it| &it.manifest);
-        let template = stack
-            .names
-            .set_of_claim(key)
-            .and_then(|set| stack.names.template_of_claim(manifest(&set)?, key));
-        let own: Option<Labels> = template.or(manifest(key)).map(labels::from_manifest);
-        let mut patch =
-            owners::relabel(live, &own.unwrap_or_else(|| labels::for_cluster(stack, self.cluster)));
-        if let (Kind::Service, Some(manifest)) = (key.kind, manifest(key)) {
-            let pods = foreign::inherited_sets(stack, self.cluster).flat_map(|set| {
-                self.input.observed.pods_of(&set).map(|(_, pod)| pod).collect::<Vec<_>>()
-            });
-            patch["spec"]["ports"] =
-                foreign::numeric_ports(live, &pods.collect::<Vec<&LiveObject>>());
-            if manifest["spec"]["publishNotReadyAddresses"] == true {
-                patch["spec"]["publishNotReadyAddresses"] = json!(true);
-            }
-        }
-        let because = match key.kind {
-            Kind::PodDisruptionBudget => {
-                "the next plan replaces it, because a pod with two budgets cannot be evicted"
-            }
-            _ => "it belongs to the imported cluster",
-        };
-        (patch, because)
-    }
-
-    fn label_pods(
-        &mut self,
-        pool: &Pool,
-        set: &ObjectKey,
-        after: &BTreeSet<StepId>,
-    ) -> Vec<StepId> {
-        let PlanInput { stack, observed, .. } = *self.input;
-        let container = ForeignSet::read(observed, set).and_then(|it| it.container.name());
-        let pods = observed
-            .pods_of(set)
-            .filter(|(_, pod)| !pod.is_terminating() && pod.label(LABEL_POOL).is_none());
-        let label = |(key, pod): (&ObjectKey, &LiveObject)| {
-            // Existing labels keep their values, because Services select by them.
-            let mut added = labels::for_pod(stack, self.cluster, pool);
-            added.retain(|name, _| pod.label(name).is_none());
-            added.insert(LABEL_INHERITED.to_owned(), "true".to_owned());
-            let mut patch = json!({ "metadata": { "labels": added } });
-            if let Some(name) = container {
-                patch["metadata"]["annotations"][ANNOTATION_CONTAINER] = json!(name);
-            }
-            self.patch(
-                StepName::Relabel(key).into(),
-                (key, pod),
-                patch,
-                (format!("label {key}"), "tsinfra finds members by their labels"),
-                after,
-            )
-        };
-        pods.filter_map(label).collect()
-    }
-
     /// Replaces a foreign or missing StatefulSet with tsinfra's, and returns the last step.
     fn recreate(&mut self, key: &ObjectKey, after: &BTreeSet<StepId>) -> Option<StepId> {
         let PlanInput { stack, observed, desired, .. } = *self.input;
         let (mut manifest, mut after) = (desired.objects.get(key)?.manifest.clone(), after.clone());
         let pods = count(observed.pods_of(key).count(), "pod");
+        // Only a later plan may add or remove members, because a removal needs a drain.
+        let running = orphans::replicas_needed(&observed.pods_of(key).collect::<Vec<_>>());
+        let declared = manifest["spec"]["replicas"].as_i64().unwrap_or(0).max(running.into());
+        manifest["spec"]["replicas"] = json!(
+            observed.objects.get(key).and_then(|it| it.as_set().replicas()).unwrap_or(declared)
+        );
         if let Some(live) = observed.objects.get(key) {
             is_foreign_set(&stack.name, live).then_some(())?;
             let action = Action::Orphan {
@@ -270,6 +145,10 @@ impl Takeover<'_, '_> {
                 uid: live.uid().to_owned(),
                 generation: live.metadata().generation().unwrap_or(0),
             };
+            let expects = foreign::inherited_sets(stack, self.cluster)
+                .filter(|it| it != key)
+                .map(|object| Expect::Present { object })
+                .collect();
             let title = format!("delete {key}, leaving its {pods} running");
             let step = Step::immediate(
                 action,
@@ -280,7 +159,7 @@ impl Takeover<'_, '_> {
             );
             after.insert(self.plan.add_step(
                 StepName::Orphan(key),
-                Step { until: Until::Gone { object: key.clone() }, ..step },
+                Step { expects, until: Until::Gone { object: key.clone() }, ..step },
             ));
         }
         let revisions: BTreeSet<&str> = observed
@@ -307,25 +186,6 @@ impl Takeover<'_, '_> {
             observed.objects.contains_key(key);
         self.record(key, ChangeOperation::Adopt, because);
         Some(self.plan.add_step(create_id(key), step))
-    }
-
-    /// Adds a step that patches an object, unless the object already matches the patch.
-    fn patch(
-        &mut self,
-        id: StepId,
-        (key, live): (&ObjectKey, &LiveObject),
-        patch: Value,
-        (title, because): (String, &str),
-        after: &BTreeSet<StepId>,
-    ) -> Option<StepId> {
-        changes(&patch, &live.value).then(|| {
-            let action =
-                Action::TakeOver { object: key.clone(), uid: live.uid().to_owned(), patch };
-            self.plan.add_step(
-                id,
-                Step::immediate(action, title, because, after.clone(), API_TIMEOUT_SECONDS),
-            )
-        })
     }
 
     fn record(&mut self, key: &ObjectKey, operation: ChangeOperation, reason: &str) {

@@ -90,6 +90,17 @@ pub(super) fn required(cluster: &FoundCluster<'_>) -> Result<Value, Unsupported>
     }))
 }
 
+/// Returns the value of a setting that the database stores itself. It ignores the pod template's value after its first start.
+fn stored<'a>(cluster: &'a FoundCluster<'_>, name: &str) -> Option<&'a String> {
+    driver(cluster.database.engine).setting_statement(&cluster.topology.version, name)?;
+    cluster
+        .topology
+        .settings
+        .iter()
+        .find(|(it, _)| it.eq_ignore_ascii_case(name))
+        .map(|(_, value)| value)
+}
+
 fn is_fixed(cluster: &FoundCluster<'_>, name: &str) -> bool {
     driver(cluster.database.engine).info().fixed_settings.iter().any(|(it, _)| *it == name)
 }
@@ -123,7 +134,7 @@ pub(super) fn optional(cluster: &FoundCluster<'_>) -> (Vec<OptionalPart>, Vec<St
     let (mut parts, mut secret) = (BTreeMap::new(), BTreeSet::new());
     for pool in &cluster.pools {
         for (name, value) in pool.config.settings.iter().filter(|(name, _)| !is_covered(name)) {
-            let keys = json!({ "settings": { name: value } });
+            let keys = json!({ "settings": { name: stored(cluster, name).unwrap_or(value) } });
             if looks_secret(name, value) {
                 secret.insert(format!("setting {name}: its value looks secret. Put it in a Secret, and add `{name} = {{ secret = \"NAME\", key = \"KEY\" }}` to `settings`"));
             } else if everywhere.contains_key(name.as_str()) {

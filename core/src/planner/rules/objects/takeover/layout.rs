@@ -18,16 +18,15 @@ pub fn dry_run_key(set: &ObjectKey) -> ObjectKey {
     ObjectKey { name: format!("{}-new", set.name), ..set.clone() }
 }
 
-pub(super) fn check(input: &PlanInput<'_>, cluster: &Cluster, pool: &Pool) -> Findings {
+pub(super) fn check(
+    input: &PlanInput<'_>,
+    cluster: &Cluster,
+    pool: &Pool,
+    has_begun: bool,
+) -> Findings {
     let mut found = Findings::default();
     let key = input.stack.stateful_set(&cluster.name, &pool.name);
-    if input.observed.objects.get(&key).is_some_and(|live| {
-        !is_foreign_set(&input.stack.name, live)
-            && live.has_stack_labels(&input.stack.name, &input.stack.namespace, &key)
-    }) {
-        return found;
-    }
-    if let Err(Unsupported { reason, help }) = compare(input, cluster, pool, &key) {
+    if let Err(Unsupported { reason, help }) = compare(input, (cluster, pool), &key, has_begun) {
         found.block(&key, Rule::Import, reason, help);
     } else if let Some(Preview::Rejected(why)) =
         input.previews.get(&dry_run_key(&key)).map(|it| &it.result)
@@ -44,9 +43,9 @@ pub(super) fn check(input: &PlanInput<'_>, cluster: &Cluster, pool: &Pool) -> Fi
 
 fn compare(
     input: &PlanInput<'_>,
-    cluster: &Cluster,
-    pool: &Pool,
+    (cluster, pool): (&Cluster, &Pool),
     key: &ObjectKey,
+    has_begun: bool,
 ) -> Result<(), Unsupported> {
     let differs = |reason: String| Unsupported::new(reason, IMPORT_AGAIN);
     let names = input.stack.pool_names(cluster, pool);
@@ -68,11 +67,11 @@ fn compare(
         false => Err(differs(format!("{what} is {live}, but the stack sets {declared}"))),
     };
     same("the role", config.role.as_str().to_owned(), pool.role.as_str().to_owned())?;
-    same(
-        "the number of members",
-        set.live.as_set().replicas().unwrap_or(1).to_string(),
-        pool.nodes.to_string(),
-    )?;
+    let replicas = set.live.as_set().replicas().unwrap_or(1);
+    // A cluster that is partly taken over cannot be imported again. The next plan restores the declared size.
+    if !has_begun {
+        same("the number of members", replicas.to_string(), pool.nodes.to_string())?;
+    }
     same(
         "the governing Service",
         set.live.as_set().service_name().unwrap_or("unset").to_owned(),
@@ -126,7 +125,7 @@ fn compare(
     if !input.observed.pods_of(key).all(|(_, pod)| pod.has_labels(&names.selector)) {
         return Err(differs("`selector` does not match all of its pods".to_owned()));
     }
-    match set.live.is_rolled_out(pool.nodes.into()) && !set.live.is_terminating() {
+    match set.live.is_rolled_out(replicas) && !set.live.is_terminating() {
         true => Ok(()),
         false => Err(Unsupported::new(
             "not all of its pods are ready and up to date",

@@ -1,0 +1,80 @@
+//! The objects that belong to a foreign cluster besides its pods: PVCs, Services and budgets.
+
+use serde_json::Value;
+
+use super::inherited_sets;
+use crate::k8s::object::{Kind, LABEL_STACK, Labels, ObjectKey, text_map};
+use crate::k8s::views::{ContainerView, matches_selector};
+use crate::observed::{LiveObject, Observed};
+use crate::stack::{Cluster, Stack};
+
+/// Returns the unmanaged objects of a kind whose label selector matches the labels of one of `pods`.
+pub fn selecting<'a>(
+    observed: &'a Observed,
+    kind: Kind,
+    pods: &[Labels],
+) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> {
+    observed.of_kind(kind).filter(move |(_, live)| {
+        let selector = &live.value["spec"]["selector"];
+        let selector = if kind == Kind::Service {
+            serde_json::json!({ "matchLabels": selector })
+        } else {
+            selector.clone()
+        };
+        let is_empty = text_map(Some(&selector["matchLabels"])).is_empty()
+            && selector["matchExpressions"].is_null();
+        live.label(LABEL_STACK).is_none()
+            && !is_empty
+            && pods.iter().any(|labels| matches_selector(&selector, labels))
+    })
+}
+
+/// Returns the objects that the takeover of a cluster changes, apart from its pods: StatefulSets, PVCs, Services and budgets.
+pub fn objects<'a>(
+    stack: &Stack,
+    observed: &'a Observed,
+    cluster: &Cluster,
+) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
+    let sets: Vec<ObjectKey> = inherited_sets(stack, cluster).collect();
+    let pods: Vec<Labels> = sets
+        .iter()
+        .flat_map(|set| observed.pods_of(set))
+        .map(|(_, pod)| text_map(pod.metadata().labels()))
+        .collect();
+    let services = cluster
+        .inherited
+        .services
+        .keys()
+        .map(|name| ObjectKey::namespaced(Kind::Service, &stack.namespace, name));
+    // The PVC of a member that has left is not taken over. A plan would delete it as the rest of a scale-in.
+    let is_member = |pod: &str| {
+        observed.objects.contains_key(&ObjectKey::namespaced(Kind::Pod, &stack.namespace, pod))
+            || observed.topology(&cluster.name).is_some_and(|it| it.lists_host(pod))
+    };
+    let claims = sets.iter().flat_map(|set| observed.claims_of(set)).map(|(key, _)| key.clone());
+    let claims = claims.filter(|key| stack.names.member_of_claim(key).is_some_and(is_member));
+    let budgets = selecting(observed, Kind::PodDisruptionBudget, &pods).map(|(key, _)| key.clone());
+    let keys: Vec<ObjectKey> =
+        claims.chain(services).chain(budgets).chain(sets.iter().cloned()).collect();
+    keys.iter().filter_map(|key| observed.objects.get_key_value(key)).collect()
+}
+
+/// Returns a Service's ports with numeric targets. tsinfra's pod template has different port names than `pods`.
+pub fn numeric_ports(service: &LiveObject, pods: &[&LiveObject]) -> Value {
+    let selector = text_map(Some(&service.value["spec"]["selector"]));
+    let selected = pods.iter().filter(|pod| pod.has_labels(&selector));
+    let declared: Vec<&Value> =
+        selected.flat_map(|pod| pod.as_pod().containers()).flat_map(ContainerView::ports).collect();
+    let numeric = |port: &Value| {
+        let mut port = port.clone();
+        if let Some(named) =
+            declared.iter().find(|it| it["name"].is_string() && it["name"] == port["targetPort"])
+        {
+            port["targetPort"] = named["containerPort"].clone();
+        }
+        port
+    };
+    service.value["spec"]["ports"]
+        .as_array()
+        .map_or(Value::Null, |ports| ports.iter().map(numeric).collect())
+}

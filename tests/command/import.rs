@@ -1,0 +1,102 @@
+//! `import` in the sandbox, and the commands that follow it.
+
+use std::fs;
+use std::path::Path;
+
+use tsinfra::sandbox::Sandbox;
+
+use super::{err, folder, layouts, out, run};
+
+#[track_caller]
+fn tsinfra(folder: &Path, line: &str, code: i32) -> String {
+    let mut words: Vec<&str> = line.split(' ').collect();
+    words.push("--sandbox");
+    let output = run(folder, &words);
+    let text = out(&output) + &err(&output);
+    assert_eq!(output.status.code(), Some(code), "{line}: {text}");
+    text
+}
+
+fn installed(yaml: &str) -> tempfile::TempDir {
+    let folder = folder();
+    layouts::install(&Sandbox::open(&folder.path().join(".tsinfra")).expect("a sandbox"), yaml);
+    folder
+}
+
+#[test]
+fn every_command_works_on_an_imported_cluster() {
+    for (name, yaml) in &layouts::LAYOUTS[..4] {
+        let folder = installed(yaml);
+        let folder = folder.path();
+        let report = tsinfra(folder, "import stack.toml -n tsdb --name plant", 0);
+        let apply = report
+            .lines()
+            .last()
+            .and_then(|it| it.trim().strip_prefix("tsinfra "))
+            .expect("a command");
+        tsinfra(folder, "validate", 0);
+        tsinfra(folder, "status", 0);
+        tsinfra(folder, "restart --auto-approve", 4);
+        tsinfra(folder, &format!("{apply} --auto-approve"), 0);
+        assert!(
+            tsinfra(folder, "plan --detailed-exitcode", 0).contains("Pending restart"),
+            "{name}"
+        );
+
+        let cluster = name.split('-').next().expect("an engine");
+        let backup = format!(
+            "\n[backup.nightly]\ncluster = \"{cluster}\"\nsecret = \"backup-login\"\nrepository = \"s3:https://s3.example/b\"\n"
+        );
+        let text = fs::read_to_string(folder.join("stack.toml")).expect("the stack");
+        fs::write(folder.join("stack.toml"), text + &backup).expect("the stack");
+        for command in [
+            "load",
+            "backup --auto-approve",
+            "drill --auto-approve",
+            "stop --auto-approve",
+            "start --auto-approve",
+        ] {
+            tsinfra(folder, command, 0);
+        }
+        assert!(
+            !tsinfra(folder, "plan --detailed-exitcode", 0).contains("Pending restart"),
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn a_failed_member_of_an_imported_cluster_is_replaced() {
+    let folder = installed(layouts::LAYOUTS[0].1);
+    let folder = folder.path();
+    tsinfra(folder, "import stack.toml -n tsdb --name plant", 0);
+    tsinfra(folder, "apply --auto-approve --consent helm/history", 0);
+    let text = fs::read_to_string(folder.join("stack.toml")).expect("the stack");
+    fs::write(
+        folder.join("stack.toml"),
+        text.replace("\"mixed\"\nnodes = 3", "\"mixed\"\nnodes = 4"),
+    )
+    .expect("the stack");
+    tsinfra(folder, "apply --auto-approve", 0);
+    assert_eq!(run(folder, &["sandbox", "fail", "datanode-1"]).status.code(), Some(0));
+    tsinfra(folder, "replace stack.toml datanode-1 --auto-approve", 0);
+    let state = fs::read_to_string(folder.join(".tsinfra/sandbox.json")).expect("the sandbox");
+    assert!(
+        state.contains("confignode-2 datanode-0 datanode-2\""),
+        "the new member must be able to start empty"
+    );
+}
+
+#[test]
+fn import_overwrites_nothing_and_needs_a_namespace() {
+    let folder = installed(layouts::LAYOUTS[2].1);
+    let folder = folder.path();
+    assert!(tsinfra(folder, "import plant.toml", 1).contains("--namespace is required"));
+    assert!(tsinfra(folder, "import plant.toml -n other", 1).contains("no unmanaged StatefulSet"));
+    assert!(!folder.join("plant.toml").exists());
+    fs::write(folder.join("plant.toml"), "mine").expect("a file");
+    assert!(tsinfra(folder, "import plant.toml -n tsdb", 1).contains("already exists"));
+    assert_eq!(fs::read_to_string(folder.join("plant.toml")).expect("the file"), "mine");
+    let printed = out(&run(folder, &["import", "-", "-n", "tsdb", "--sandbox", "--name", "plant"]));
+    assert!(tsinfra::stack::read("-", &printed).is_ok(), "{printed}");
+}
