@@ -1,4 +1,4 @@
-// The DNS of the real nodes' pods: addresses of headless Services and of the pods behind them.
+// The DNS of the real nodes' pods: addresses of Services and of the pods behind them.
 package main
 
 import (
@@ -85,7 +85,8 @@ func (n names) answer(asked []byte) ([]byte, error) {
 	return reply.Pack()
 }
 
-// lookUp finds SERVICE.NAMESPACE and POD.SERVICE.NAMESPACE.
+// lookUp finds SERVICE.NAMESPACE and POD.SERVICE.NAMESPACE. As in CoreDNS, a pod's name resolves through the endpoints of any
+// Service, headless or not.
 func (n names) lookUp(name string) []string {
 	parts := strings.Split(strings.TrimSuffix(name, clusterDomain), ".")
 	if !strings.HasSuffix(name, clusterDomain) || len(parts) < 2 || len(parts) > 3 {
@@ -99,7 +100,7 @@ func (n names) lookUp(name string) []string {
 	if err != nil {
 		return nil
 	}
-	if found.Spec.ClusterIP != corev1.ClusterIPNone {
+	if pod == "" && found.Spec.ClusterIP != corev1.ClusterIPNone {
 		return []string{found.Spec.ClusterIP}
 	}
 	ofService := labels.SelectorFromSet(labels.Set{discoveryv1.LabelServiceName: service})
