@@ -142,7 +142,17 @@ pub(crate) fn is_on_path(program: &str) -> bool {
 
 /// Runs a build script in `tests/live`, and returns the path of its possibly cached artifact.
 pub(crate) fn build(script: &str) -> Result<PathBuf, String> {
+    run_script(script, &[])
+}
+
+/// Installs a set of programs from conda-forge, `backup` or `helm`, and returns their directory.
+pub(crate) fn install_tools(set: &str) -> Result<PathBuf, String> {
+    run_script("pods/build-tools", &[set])
+}
+
+fn run_script(script: &str, arguments: &[&str]) -> Result<PathBuf, String> {
     let output = Command::new(format!("{}/tests/live/{script}", env!("CARGO_MANIFEST_DIR")))
+        .args(arguments)
         .stdin(Stdio::null())
         .output()
         .map_err(|error| format!("{script} does not start: {error}"))?;

@@ -29,7 +29,7 @@ struct Worker {
 impl Worker {
     fn new() -> Self {
         let (tools, root) = (
-            bed::build("pods/build-backup-tools").expect("restic is installed"),
+            bed::install_tools("backup").expect("restic is installed"),
             tempfile::tempdir().unwrap(),
         );
         fs::create_dir(root.path().join("bin")).unwrap();

@@ -35,7 +35,7 @@ pub(super) struct Store {
 impl Store {
     /// The calling thread must be in the nodes' network namespace.
     pub(super) fn start(bed: &Arc<Bed>) -> Self {
-        let tools = bed::build("pods/build-backup-tools").expect("restic and MinIO are installed");
+        let tools = bed::install_tools("backup").expect("restic and MinIO are installed");
         let directory = tempfile::tempdir().expect("a directory");
         std::fs::create_dir(directory.path().join("backups")).expect("a bucket");
         let mut server = Command::new(tools.join("minio"));
