@@ -5,6 +5,7 @@
 //! any of its PVCs, because a real cluster stores its ID and node list in the data directory.
 
 pub(crate) mod server;
+mod environment;
 mod grpc;
 mod polls;
 mod order;
@@ -24,6 +25,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
+use db_engine::engine::host;
 use db_engine::kaiwudb::workload;
 use db_engine::simulated::Simulated;
 use db_engine::statement::{Answer, Mode, Statement};
@@ -127,6 +129,29 @@ impl Twin {
     pub(crate) fn changes(&self, namespace: &str, cluster: &str) -> BTreeMap<String, usize> {
         let cluster_key = (namespace.to_owned(), cluster.to_owned());
         self.shared.state().changes.get(&cluster_key).cloned().unwrap_or_default()
+    }
+
+    /// The number of members in the namespace whose simulated process would pass a readiness probe.
+    pub(crate) fn count_ready(&self, namespace: &str) -> usize {
+        let (now, state) = (self.shared.now(), self.shared.state());
+        let here = state.members.values().filter(|((it, _), _)| it == namespace);
+        here.filter(|(key, address)| state.clusters[key].sim.is_ready(address, now)).count()
+    }
+
+    /// Sends a statement to a pod without tsinfra, as an administrator would.
+    pub(crate) fn send(
+        &self,
+        namespace: &str,
+        pod: &str,
+        statement: &Statement,
+    ) -> Result<(), String> {
+        let members = self.shared.state().members.clone();
+        let found =
+            members.iter().find(|(_, ((it, _), address))| it == namespace && host(address) == pod);
+        match found.and_then(|(ip, _)| self.shared.answer(*ip, statement)) {
+            Some(Answer::Accepted) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
     }
 
     /// Whether no database in the namespace has a background operation running.

@@ -6,15 +6,14 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use db_engine::simulated::{DatabaseProcess, ProcessKind, environment};
+use db_engine::simulated::{DatabaseProcess, ProcessKind};
 use hyper::Request;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use serde_json::Value;
 
 use super::Shared;
+use super::environment::{self, Sources};
 use super::order::NewPods;
 
 const PERIOD: Duration = Duration::from_millis(250);
@@ -23,7 +22,7 @@ const LONG_PERIOD: Duration = Duration::from_secs(2);
 const CLUSTER: &str = "tsinfra.dev/cluster";
 
 /// A map keyed by namespace and name.
-type ByName<T> = BTreeMap<(String, String), T>;
+pub(super) type ByName<T> = BTreeMap<(String, String), T>;
 
 #[derive(Default)]
 pub(crate) struct TwinObservation {
@@ -74,10 +73,10 @@ async fn client(kubeconfig: &Path) -> Client {
 
 async fn observe(client: &Client, new_pods: &mut NewPods) -> Option<TwinObservation> {
     let mut observed = TwinObservation::default();
-    let (mut uid_of, mut secrets) = (BTreeMap::new(), BTreeMap::new());
+    let (mut uid_of, mut sources) = (BTreeMap::new(), Sources::default());
     for secret in items(client, "/api/v1/secrets?resourceVersion=0").await? {
         let text = |name: &str| secret["metadata"][name].as_str().unwrap_or_default().to_owned();
-        secrets.insert((text("namespace"), text("name")), secret["data"].clone());
+        sources.secrets.insert((text("namespace"), text("name")), secret["data"].clone());
     }
     for claim in items(client, "/api/v1/persistentvolumeclaims?resourceVersion=0").await? {
         let text = |name: &str| claim["metadata"][name].as_str().unwrap_or_default().to_owned();
@@ -85,12 +84,20 @@ async fn observe(client: &Client, new_pods: &mut NewPods) -> Option<TwinObservat
         observed.claims.insert(name.clone());
         uid_of.insert(name, text("uid"));
     }
-    let pods = format!("/api/v1/pods?resourceVersion=0&labelSelector={CLUSTER}");
-    let pods = items(client, &pods).await?;
+    let pods = items(client, "/api/v1/pods?resourceVersion=0").await?;
+    // Stacks keep their state in large ConfigMaps, so list only those that a pod reads.
+    for (namespace, name) in pods.iter().flat_map(environment::config_maps).collect::<BTreeSet<_>>()
+    {
+        let query = format!("resourceVersion=0&fieldSelector=metadata.name={name}");
+        let path = format!("/api/v1/namespaces/{namespace}/configmaps?{query}");
+        if let Some(map) = items(client, &path).await?.first() {
+            sources.config_maps.insert((namespace, name), map["data"].clone());
+        }
+    }
     new_pods.update(&pods);
-    let runs = |pod: &Value| member(pod, (&uid_of, &secrets)).is_some();
+    let runs = |pod: &Value| member(pod, &uid_of, &sources).is_some();
     let in_turn = pods.iter().filter(|pod| !new_pods.must_wait(pod, &pods, runs));
-    observed.ready.extend(in_turn.filter_map(|pod| member(pod, (&uid_of, &secrets))));
+    observed.ready.extend(in_turn.filter_map(|pod| member(pod, &uid_of, &sources)));
     observed.ready.iter().for_each(|member| new_pods.mark_started(&member.uid));
     Some(observed)
 }
@@ -101,9 +108,9 @@ async fn items(client: &Client, path: &str) -> Option<Vec<Value>> {
     serde_json::from_value(list["items"].take()).ok()
 }
 
-/// Builds the member for a pod, once its process would be running. `uid_of` contains the PVC UIDs, and `secrets` resolves
+/// Builds the member for a pod, once its process would be running. `uid_of` contains the PVC UIDs, and `sources` resolves
 /// references in the environment.
-fn member(pod: &Value, (uid_of, secrets): (&ByName<String>, &ByName<Value>)) -> Option<TwinMember> {
+fn member(pod: &Value, uid_of: &ByName<String>, sources: &Sources) -> Option<TwinMember> {
     let conditions = pod["status"]["conditions"].as_array()?;
     let ready = conditions.iter().any(|it| it["type"] == "Ready" && it["status"] == "True");
     let metadata = &pod["metadata"];
@@ -112,30 +119,14 @@ fn member(pod: &Value, (uid_of, secrets): (&ByName<String>, &ByName<Value>)) -> 
     }
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let container = tsinfra::k8s::views::PodView(pod).main_container()?.0;
-    let variables = container["env"].as_array().into_iter().flatten().map(|variable| {
-        let own_name = variable.pointer("/valueFrom/fieldRef/fieldPath");
-        let secret = variable.pointer("/valueFrom/secretKeyRef");
-        let value = match (own_name.and_then(Value::as_str), secret) {
-            (Some("metadata.name"), _) => text(&metadata["name"]),
-            (_, Some(secret)) => {
-                let secret_key = (text(&metadata["namespace"]), text(&secret["name"]));
-                let encoded =
-                    secrets.get(&secret_key).and_then(|data| data[text(&secret["key"])].as_str());
-                let plain = encoded.and_then(|encoded| STANDARD.decode(encoded).ok());
-                plain.and_then(|plain| String::from_utf8(plain).ok()).unwrap_or_default()
-            }
-            _ => text(&variable["value"]),
-        };
-        (text(&variable["name"]), value)
-    });
-    let env = environment(variables);
+    let env = environment::of_container(pod, container, sources);
     let runs = ProcessKind::detect(|name| env.contains_key(name))?;
     let namespace = text(&metadata["namespace"]);
     let volumes = pod["spec"]["volumes"].as_array();
     let mut mounted = volumes.into_iter().flatten().filter_map(|it| it["secret"].as_object());
     let certificates = mounted.next().map(|secret| {
         let secret_key = (namespace.clone(), text(&secret["secretName"]));
-        secrets.get(&secret_key).cloned().unwrap_or_default()
+        sources.secrets.get(&secret_key).cloned().unwrap_or_default()
     });
     let claims = volumes.into_iter().flatten();
     let claims = claims.filter_map(|it| it["persistentVolumeClaim"]["claimName"].as_str());
@@ -148,8 +139,10 @@ fn member(pod: &Value, (uid_of, secrets): (&ByName<String>, &ByName<Value>)) -> 
         None => uid.clone(),
     };
     let address = env.get(runs.address_variable())?.clone();
+    // The pods of another tool get the name that `tsinfra import` gives their cluster.
+    let cluster = metadata["labels"][CLUSTER].as_str().unwrap_or(runs.engine().as_str());
     Some(TwinMember {
-        cluster_key: (namespace, text(&metadata["labels"][CLUSTER])),
+        cluster_key: (namespace, cluster.to_owned()),
         ip: pod["status"]["podIP"].as_str()?.parse().ok()?,
         process: DatabaseProcess {
             kind: runs,
