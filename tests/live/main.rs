@@ -15,6 +15,7 @@ mod endpoint;
 mod faults;
 #[path = "../../db-engine/tests/pure/golden_file.rs"]
 mod golden_file;
+mod import;
 mod registry;
 mod journeys;
 mod admission;

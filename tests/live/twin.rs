@@ -131,11 +131,13 @@ impl Twin {
         self.shared.state().changes.get(&cluster_key).cloned().unwrap_or_default()
     }
 
-    /// The number of members in the namespace whose simulated process would pass a readiness probe.
-    pub(crate) fn count_ready(&self, namespace: &str) -> usize {
+    /// The number of ready members in the namespace, or 0 until one of them responds to statements.
+    pub(crate) fn count_started(&self, namespace: &str) -> usize {
         let (now, state) = (self.shared.now(), self.shared.state());
         let here = state.members.values().filter(|((it, _), _)| it == namespace);
-        here.filter(|(key, address)| state.clusters[key].sim.is_ready(address, now)).count()
+        let mut here = here.map(|(key, address)| (&state.clusters[key].sim, address));
+        let ready = here.clone().filter(|(sim, address)| sim.is_ready(address, now)).count();
+        if here.any(|(sim, address)| sim.serves(address, now)) { ready } else { 0 }
     }
 
     /// Sends a statement to a pod without tsinfra, as an administrator would.

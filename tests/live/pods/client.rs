@@ -145,6 +145,18 @@ impl Client {
         })
     }
 
+    /// The number of DataNodes that respond to a query.
+    pub(crate) fn count_responding(&self) -> Result<usize, String> {
+        runtime().block_on(async {
+            let mut count = 0;
+            for endpoint in self.endpoints().await? {
+                let response = self.login.send(endpoint, QUERY, "SHOW DATANODES").await?;
+                count += usize::from(response.get("values").is_some());
+            }
+            Ok(count)
+        })
+    }
+
     pub(crate) fn members(&self) -> Result<String, String> {
         self.query("SHOW DATANODES").map(|response| response.to_string())
     }
@@ -217,6 +229,8 @@ fn runtime() -> Runtime {
 pub(crate) struct WriteStats {
     /// The total number of acknowledged rows.
     pub(crate) written: u64,
+    /// The total number of attempts that were not acknowledged.
+    failed: u64,
     /// The longest time between two acknowledgements since the last lap.
     pub(crate) longest: Duration,
     /// The last error during that time.
@@ -253,7 +267,8 @@ impl Writer {
     pub(crate) fn start(client: Client) -> Self {
         let (written, longest, last) = (0, Duration::ZERO, Instant::now());
         let none = String::new;
-        let stats = WriteStats { written, longest, why: none(), last, last_error: none() };
+        let stats =
+            WriteStats { written, failed: 0, longest, why: none(), last, last_error: none() };
         let (stats, stopped) = (Arc::new(Mutex::new(stats)), Arc::new(AtomicBool::new(false)));
         let databases = Arc::new(AtomicUsize::new(1));
         let (seen, stop_flag, database_count) =
@@ -282,6 +297,10 @@ impl Writer {
 
     pub(crate) fn written(&self) -> u64 {
         self.stats.lock().unwrap_or_else(PoisonError::into_inner).written
+    }
+
+    pub(crate) fn failed(&self) -> u64 {
+        self.stats.lock().unwrap_or_else(PoisonError::into_inner).failed
     }
 
     /// The last error for the row that is not yet acknowledged.
@@ -326,6 +345,7 @@ async fn write(
             // Update only after a success, so that a retried row goes to the same database.
             database_count = databases.load(Ordering::Relaxed);
         } else {
+            stats.failed += 1;
             stats.last_error = response.map_or_else(|why| why, |response| response.to_string());
             if at < endpoints.len() {
                 endpoints.remove(at);

@@ -3,6 +3,7 @@
 
 mod backups;
 mod fixes;
+mod import;
 mod zones;
 
 use std::cell::Cell;

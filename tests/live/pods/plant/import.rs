@@ -1,0 +1,161 @@
+//! The import of a real IoTDB that real Helm installed.
+
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::{Value, json};
+
+use super::{NODE_COUNT, PodFixture};
+use crate::import::tools::{RELEASE, Tools};
+use crate::stage::{self, Run};
+
+/// The directories of the volumes on each node.
+const CONFIG_PATH: &str = "mnt/iotdb/config";
+const DATA_PATH: &str = "mnt/iotdb/data";
+
+#[test]
+#[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
+fn real_database_survives_import() {
+    let programs = Tools::install();
+    let mut plant = PodFixture::enter("tsdb");
+    let tools = Tools::new(programs, &plant.bed.kubeconfig, plant.name);
+    plant.install_chart(&tools);
+    plant.start_writing();
+    // With three data regions, a fourth DataNode is due a replica.
+    plant.add_database();
+    plant.add_database();
+    let cluster_id = plant.cluster_id();
+
+    let (before, failed) = (tools.identities("pods,services,pvc"), plant.failed_writes());
+    plant.import();
+    let refused = plant.start(&["apply", "--auto-approve"]).1.wait();
+    assert_eq!(refused.code, Some(4), "{}", refused.text);
+    plant.run("taken over", &["apply", "--auto-approve", "--consent", &format!("helm/{RELEASE}")]);
+    tools.assert_kept(&before, "during the takeover");
+    tools.assert_helm_is_disarmed();
+    let plan = plant.run("Helm disarmed, and no changes", &["plan", "--detailed-exitcode"]);
+    assert!(plan.unwrapped().contains("tsinfra restart"), "{}", plan.text);
+    plant.wait_for_writes("rows after the takeover");
+    assert_eq!(plant.failed_writes(), failed, "writes failed during the takeover");
+    tools.assert_kept(&before, "after the takeover");
+
+    let (pods, rest) = (tools.identities("pods"), tools.identities("services,pvc"));
+    plant.run("restarted", &["restart", "--auto-approve"]);
+    for (name, pod) in tools.identities("pods") {
+        assert_ne!(pods[&name]["uid"], pod["uid"], "{name} did not restart");
+    }
+    plant.assert_all_rows();
+
+    plant.edit("nodes = 3", "scale_out = \"migrate\"\nnodes = 4").apply("3 -> 4 DataNodes");
+    let holders = plant.holders().concat();
+    assert!(holders.iter().any(|pod| pod == "datanode-3"), "no region moved: {holders:?}");
+    plant.edit("nodes = 4", "nodes = 3").apply("4 -> 3 DataNodes");
+    let plan = plant.run("no changes", &["plan", "--detailed-exitcode"]);
+    assert!(!plan.unwrapped().contains("tsinfra restart"), "{}", plan.text);
+    tools.assert_kept(&rest, "during the restart or the scaling");
+
+    plant.log_step(&format!("{} writes were retried", plant.failed_writes() - failed));
+    let written = plant.stop_writing();
+    plant.assert_rows(written);
+    assert_eq!(plant.cluster_id(), cluster_id);
+
+    plant.assert_start_needs_data(&tools, "datanode-2");
+    plant.assert_rows(written);
+}
+
+impl PodFixture {
+    /// A directory of a node, as seen from the host.
+    fn on_node(&self, node: &str, path: &str) -> PathBuf {
+        self.bed.kubeconfig.with_file_name(node).join(path)
+    }
+
+    /// Creates local volumes as the vendor's guide does, installs the chart, and waits until every DataNode responds.
+    fn install_chart(&self, tools: &Tools) {
+        let volume = |node: &str, path: &str, size: &str| {
+            fs::create_dir_all(self.on_node(node, path)).expect("a directory");
+            let on_node =
+                json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": [node] });
+            json!({
+                "apiVersion": "v1",
+                "kind": "PersistentVolume",
+                "metadata": { "name": format!("{node}-{}", path.replace('/', "-")) },
+                "spec": {
+                    "storageClassName": "local-storage",
+                    "accessModes": ["ReadWriteOnce"],
+                    "capacity": { "storage": size },
+                    "local": { "path": format!("/{path}") },
+                    "nodeAffinity": { "required": { "nodeSelectorTerms": [{ "matchExpressions": [on_node] }] } },
+                },
+            })
+        };
+        let class = json!({
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "StorageClass",
+            "metadata": { "name": "local-storage" },
+            "provisioner": "kubernetes.io/no-provisioner",
+            "volumeBindingMode": "WaitForFirstConsumer",
+        });
+        // Reserve the small volume, or the ConfigNode could take the one that the fourth DataNode needs.
+        let mut config = volume("worker-1", CONFIG_PATH, "1Gi");
+        config["spec"]["claimRef"] =
+            json!({ "namespace": self.name, "name": "map-confignode-confignode-0" });
+        let data = (1..=NODE_COUNT).map(|it| volume(&format!("worker-{it}"), DATA_PATH, "10Gi"));
+        let items: Vec<Value> = [class, config].into_iter().chain(data).collect();
+        tools.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string());
+
+        tools.run(&format!("helm install {RELEASE} CHART"));
+        // The pods have no probes, so they are Ready long before they respond.
+        self.eventually("the chart's DataNodes do not start", || {
+            let members = self.client.members()?;
+            let counts = [members.matches("Running").count(), self.client.count_responding()?];
+            if counts == [3, 3] { Ok(()) } else { Err(members) }
+        });
+        self.log_step("installed with Helm");
+    }
+
+    /// Runs `tsinfra import`, and makes its result the fixture's stack.
+    fn import(&mut self) {
+        let arguments = ["import", "plant.toml", "-n", self.name];
+        let mut command = stage::program(self.folder.path(), &arguments);
+        let output = command.arg("--kubeconfig").arg(&self.bed.kubeconfig).output();
+        self.assert_success("imported", &arguments, Run::from_output(output.expect("it starts")));
+        self.stack = fs::read_to_string(self.folder.path().join("plant.toml")).expect("a stack");
+    }
+
+    fn cluster_id(&self) -> String {
+        let response =
+            self.eventually("no cluster ID", || self.client.sql(false, "SHOW CLUSTERID"));
+        response["values"][0][0].as_str().expect("a cluster ID").to_owned()
+    }
+
+    fn failed_writes(&self) -> u64 {
+        self.writer.as_ref().expect("the writer is running").failed()
+    }
+
+    /// Moves a member's data directory away. The member must refuse to start until the directory is back.
+    fn assert_start_needs_data(&self, tools: &Tools, member: &str) {
+        let volume = self.on_node(&self.node_of(member), DATA_PATH);
+        let (data, moved) = (volume.join("data"), volume.join("moved"));
+        fs::rename(&data, &moved).expect("the data directory is moved");
+        self.restart(member);
+        let status = self.eventually("the start guard does not fail", || {
+            let pods = tools.list("pods");
+            let pod = pods.iter().find(|it| it["metadata"]["name"] == member).ok_or("no pod")?;
+            let mut checks =
+                pod["status"]["initContainerStatuses"].as_array().into_iter().flatten();
+            let check = checks.find(|it| it["name"] == "check-data").ok_or("no start guard")?;
+            let has_failed = ["state", "lastState"].iter().any(|state| {
+                check[state]["terminated"]["exitCode"].as_i64().is_some_and(|code| code != 0)
+            });
+            if has_failed { Ok(pod["status"].clone()) } else { Err(check.to_string()) }
+        });
+        assert_eq!(status["phase"], "Pending", "{status}");
+        self.log_step(&format!("{member} refuses to start without its data"));
+
+        // The kubelet has created the directory again. Removing it fails unless it is still empty.
+        fs::remove_dir(&data).expect("the member wrote nothing");
+        fs::rename(&moved, &data).expect("the data directory is moved back");
+        self.restart(member);
+        self.wait_until_running();
+    }
+}
