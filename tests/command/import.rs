@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use serde_json::json;
+use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::sandbox::Sandbox;
 
 use super::{err, folder, layouts, out, run};
@@ -65,6 +67,30 @@ fn every_command_works_on_an_imported_cluster() {
     }
 }
 
+/// Makes a member's volume a local one, as in the vendor's guide. Returns the node.
+fn tie_volume_to_its_node(folder: &Path, member: &str) -> String {
+    let sandbox = Sandbox::open(&folder.join(".tsinfra")).expect("a sandbox");
+    sandbox.modify_cluster(|cluster| {
+        let field = |kind: Kind, name: &str, field: &str| {
+            let object =
+                cluster.get(&ObjectKey::namespaced(kind, "tsdb", name)).expect("it exists");
+            object["spec"][field].as_str().expect("a name").to_owned()
+        };
+        let node = field(Kind::Pod, member, "nodeName");
+        let volume =
+            field(Kind::PersistentVolumeClaim, &format!("map-datanode-{member}"), "volumeName");
+        let on_node =
+            json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": [node] });
+        let affinity =
+            json!({ "required": { "nodeSelectorTerms": [{ "matchExpressions": [on_node] }] } });
+        let volume = ObjectKey::cluster_scoped(Kind::PersistentVolume, volume);
+        cluster
+            .edit_as("kubectl", &volume, &json!({ "spec": { "nodeAffinity": affinity } }))
+            .expect("a patch");
+        node
+    })
+}
+
 #[test]
 fn a_failed_member_of_an_imported_cluster_is_replaced() {
     let folder = installed(layouts::LAYOUTS[0].1);
@@ -78,7 +104,8 @@ fn a_failed_member_of_an_imported_cluster_is_replaced() {
     )
     .expect("the stack");
     tsinfra(folder, "apply --auto-approve", 0);
-    assert_eq!(run(folder, &["sandbox", "fail", "datanode-1"]).status.code(), Some(0));
+    let node = tie_volume_to_its_node(folder, "datanode-1");
+    assert_eq!(run(folder, &["sandbox", "fail", &node]).status.code(), Some(0));
     tsinfra(folder, "replace stack.toml datanode-1 --auto-approve", 0);
     let state = fs::read_to_string(folder.join(".tsinfra/sandbox.json")).expect("the sandbox");
     assert!(

@@ -28,6 +28,8 @@ pub struct KindInfo {
     pub tracks_managers: bool,
     /// Whether a controller reports `status.observedGeneration`.
     pub has_observed_generation: bool,
+    /// True if a takeover finds the objects by their pod selector, and the next plan replaces them with tsinfra's own.
+    pub is_replaced_on_import: bool,
     pub rbac: &'static [PermissionRow],
     /// The sort key of the kind's rules in generated RBAC roles. Kinds with equal values stay in declaration order.
     pub rbac_section: u8,
@@ -105,6 +107,7 @@ macro_rules! kinds {
                 needs_local_tier: false,
                 tracks_managers: true,
                 has_observed_generation: false,
+                is_replaced_on_import: false,
                 rbac: &[$($row),+],
                 rbac_section: 1,
             }
@@ -165,7 +168,8 @@ kinds! {
             .read(&["list"]).dry_run(WRITES).apply(&["get", "watch", "delete"]),
     ]
     /// The PodDisruptionBudget for a cluster's control, storage or compute members.
-    PodDisruptionBudget("policy/v1", "poddisruptionbudgets", Support, Managed) { has_observed_generation: true } [
+    PodDisruptionBudget("policy/v1", "poddisruptionbudgets", Support, Managed)
+    { has_observed_generation: true, is_replaced_on_import: true } [
         Always.to("limit how many members can be unavailable")
             .read(&["list"]).dry_run(WRITES).apply(&["get", "watch", "delete"]),
     ]

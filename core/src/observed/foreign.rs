@@ -12,7 +12,7 @@ use db_engine::engine::{COPY_THE_DATA, ForeignConfig, ForeignContainer, Topology
 use serde_json::Value;
 
 pub use container::{config_maps, has_image_word};
-pub use related::{numeric_ports, objects, selecting};
+pub use related::{numeric_ports, objects, replaced_kinds, selecting};
 
 use super::{DatabaseScope, LiveObject, Observed};
 use crate::k8s::object::{

@@ -119,20 +119,14 @@ pub async fn import(
 }
 
 async fn read_namespace(world: &dyn World, namespace: &str) -> Result<Observed, ReadError> {
-    let kinds = [
-        Kind::StatefulSet,
-        Kind::Pod,
-        Kind::PersistentVolumeClaim,
-        Kind::Service,
-        Kind::PodDisruptionBudget,
-    ];
-    let lists = kinds.map(|kind| ListRequest {
+    let kinds = [Kind::StatefulSet, Kind::Pod, Kind::PersistentVolumeClaim, Kind::Service];
+    let lists = kinds.into_iter().chain(foreign::replaced_kinds()).map(|kind| ListRequest {
         kind,
         namespace: Some(namespace.to_owned()),
         labels: Labels::new(),
     });
     let mut observed =
-        world.observe(&ReadScope { lists: lists.into(), ..ReadScope::default() }).await?;
+        world.observe(&ReadScope { lists: lists.collect(), ..ReadScope::default() }).await?;
     let maps =
         observed.of_kind(Kind::StatefulSet).flat_map(|(key, live)| foreign::config_maps(key, live));
     let classes = observed

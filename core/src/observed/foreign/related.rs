@@ -29,6 +29,11 @@ pub fn selecting<'a>(
     })
 }
 
+/// Returns the kinds whose objects select the members, and give way to tsinfra's own objects after a takeover.
+pub fn replaced_kinds() -> impl Iterator<Item = Kind> {
+    Kind::ALL.into_iter().filter(|kind| kind.info().is_replaced_on_import)
+}
+
 /// Returns the objects that the takeover of a cluster changes, apart from its pods: StatefulSets, PVCs, Services and budgets.
 pub fn objects<'a>(
     stack: &Stack,
@@ -41,11 +46,12 @@ pub fn objects<'a>(
         .flat_map(|set| observed.pods_of(set))
         .map(|(_, pod)| text_map(pod.metadata().labels()))
         .collect();
-    let services = cluster
-        .inherited
-        .services
-        .keys()
-        .map(|name| ObjectKey::namespaced(Kind::Service, &stack.namespace, name));
+    // A Service with a different selector belongs to something else, even if it has the recorded name.
+    let services = cluster.inherited.services.iter().filter_map(|(name, service)| {
+        let key = ObjectKey::namespaced(Kind::Service, &stack.namespace, name);
+        let selector = &observed.objects.get(&key)?.value["spec"]["selector"];
+        (*selector == service.spec["selector"]).then_some(key)
+    });
     // The PVC of a member that has left is not taken over. A plan would delete it as the rest of a scale-in.
     let is_member = |pod: &str| {
         observed.objects.contains_key(&ObjectKey::namespaced(Kind::Pod, &stack.namespace, pod))
@@ -53,7 +59,8 @@ pub fn objects<'a>(
     };
     let claims = sets.iter().flat_map(|set| observed.claims_of(set)).map(|(key, _)| key.clone());
     let claims = claims.filter(|key| stack.names.member_of_claim(key).is_some_and(is_member));
-    let budgets = selecting(observed, Kind::PodDisruptionBudget, &pods).map(|(key, _)| key.clone());
+    let budgets = replaced_kinds().flat_map(|kind| selecting(observed, kind, &pods));
+    let budgets = budgets.map(|(key, _)| key.clone());
     let keys: Vec<ObjectKey> =
         claims.chain(services).chain(budgets).chain(sets.iter().cloned()).collect();
     keys.iter().filter_map(|key| observed.objects.get_key_value(key)).collect()

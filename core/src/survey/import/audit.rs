@@ -69,9 +69,9 @@ impl Audit<'_> {
                     format!("Its clients can reach a restarting member. The first apply adds Service {name}, which lists only ready members."),
                 );
             }
-            if key.kind == Kind::PodDisruptionBudget {
+            if key.kind.info().is_replaced_on_import {
                 self.add(
-                    format!("PodDisruptionBudget {} selects the members.", key.name),
+                    format!("{} {} selects the members.", key.kind.as_str(), key.name),
                     "The first apply replaces it with tsinfra's budgets.",
                 );
             }

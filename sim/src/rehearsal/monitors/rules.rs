@@ -351,7 +351,17 @@ impl SafetyMonitor {
     /// Rule 4: orphaned pods are not re-created if they fail, so at most one control pool and one storage pool may have them.
     fn check_orphan(&mut self, cluster: &SimCluster, object: &ObjectKey) {
         let Some(live) = cluster.get(object) else { return };
-        let quorum = (label(live, LABEL_CLUSTER), domain(live));
+        // During a takeover, only the pods have the label.
+        let domain = |key: &ObjectKey, set: &Value| match domain(set) {
+            "" => pods_of(cluster, key)
+                .map(|pod| label(pod, LABEL_DOMAIN))
+                .max()
+                .unwrap_or("")
+                .to_owned(),
+            own => own.to_owned(),
+        };
+        let own_domain = domain(object, live);
+        let quorum = (label(live, LABEL_CLUSTER), own_domain.as_str());
         let orphan = cluster.of_kind(Kind::Pod).find(|(_, pod)| {
             self.is_ours(pod)
                 && (label(pod, LABEL_CLUSTER), label(pod, LABEL_DOMAIN)) == quorum
@@ -360,7 +370,7 @@ impl SafetyMonitor {
         let terminating = cluster.of_kind(Kind::StatefulSet).find(|(key, set)| {
             *key != object
                 && self.is_ours(set)
-                && (label(set, LABEL_CLUSTER), domain(set)) == quorum
+                && (label(set, LABEL_CLUSTER), domain(key, set).as_str()) == quorum
                 && at(set, "/metadata/deletionTimestamp").is_some()
         });
         if let Some((other, _)) = orphan.or(terminating) {

@@ -173,7 +173,7 @@ pub(crate) fn edit(
     let value = new.value_mut();
     merge_patch(value, patch);
     // The API server omits an empty map.
-    if let Some(metadata) = value["metadata"].as_object_mut() {
+    if let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.retain(|name, it| {
             name != "annotations" || it.as_object().is_none_or(|it| !it.is_empty())
         });

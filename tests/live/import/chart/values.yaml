@@ -7,8 +7,6 @@ settings:
   wal_buffer_size_in_byte: "2097152"
   disk_space_warning_threshold: "0.001"
   cn_connection_timeout_ms: "10000"
-  # The vendor's chart has no metrics. Without them, tsinfra waits 180 s for replication before it restarts each DataNode.
-  dn_metric_reporter_list: PROMETHEUS
 
 confignode: { replicas: 1, storage: 1Gi, memory: 640Mi, heapMiB: 336, directMiB: 112 }
 datanode: { replicas: 3, storage: 10Gi, memory: 1Gi, heapMiB: 624, directMiB: 208 }

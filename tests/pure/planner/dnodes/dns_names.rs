@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use db_engine::engine::{Outage, OutageCause};
 use tsinfra::plan::invocation::Invocation;
+use tsinfra::plan::step::Until;
 use tsinfra::sandbox::DatabaseFault;
 
 use super::*;
@@ -223,4 +224,23 @@ fn an_election_without_a_restart_needs_attention() {
     };
     assert!(needs_attention("10:00:00", "10:09:56"));
     assert!(!needs_attention("10:09:30", "10:09:56") && !needs_attention("10:00:00", "10:09:00"));
+}
+
+/// On a real cluster, the restart of a follower started an election. The apply then waited for a restart that it had skipped.
+#[test]
+fn old_pods_restart_after_leadership_has_moved() {
+    let world = world(STACK);
+    revert_to_old_pods(&world);
+    let (first, plan) = (leader(&world), plan(&world, &stack(STACK)));
+    let transfer = plan.steps.iter().find(|(id, _)| id.0 == format!("lead/Pod/tsdb/{first}"));
+    block_on(world.sandbox.perform(&transfer.unwrap().1.action)).unwrap();
+    pass(&world, 300);
+    assert_ne!(leader(&world), first);
+    // A leader can also step down without a restart.
+    let needs_restart = |it: &Until| matches!(it, Until::Restarted { since: Some(_), .. });
+    assert!(!plan.steps.values().any(|step| needs_restart(&step.until)));
+    let outcome = run(&world, &plan);
+    assert!(outcome.is_complete(&plan), "{outcome:#?}");
+    assert!(is_responding(&world));
+    assert_safe(&world);
 }

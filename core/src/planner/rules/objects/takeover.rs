@@ -118,7 +118,8 @@ fn check_database(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
             &address,
             Rule::Identity,
             reason,
-            "check the kubeconfig context and the namespace, or run `tsinfra import` again",
+            "check the kubeconfig context and the namespace. If the members have lost their data, restore their volumes from a \
+             backup. If you replaced the database on purpose, run `tsinfra import` again",
         );
     }
     if let Some(version) =

@@ -167,9 +167,7 @@ pub fn restart(
         let (scope, pod, address) =
             ((cluster.name, pool.desired), (&member.key, pod), member.address);
         plan.findings.merge(rollout::warn_downtime(topology, pool, 1));
-        if is_leader(resident) {
-            before = handover::steps(input, plan, scope, pod, address, before);
-        }
+        before = handover::steps(input, plan, scope, pod, address, before);
         let mut step =
             rolling_restart::restart_step(scope, pod, (address.clone(), entry), BECAUSE, before);
         step.title.push_str(" on another node");

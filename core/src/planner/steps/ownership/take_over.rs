@@ -23,6 +23,7 @@ use crate::planner::draft::{PlanDraft, create_id};
 use crate::planner::facts::membership::orphans;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{database_identity, fixed_settings};
+use crate::planner::rules::membership::shape;
 use crate::planner::rules::objects::takeover;
 use crate::planner::state;
 use crate::stack::{Cluster, Pool, RequestedOperation, Stack};
@@ -114,6 +115,7 @@ impl Takeover<'_, '_> {
             pools.retain(|(_, set)| is_missing(set));
             self.plan.findings.merge(database_identity::check(self.input));
         } else {
+            self.plan.findings.merge(shape::check_identity(self.input));
             self.plan.findings.merge(takeover::check(self.input, cluster, has_begun));
             after = self.disarm_owners();
         }

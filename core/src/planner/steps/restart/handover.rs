@@ -38,7 +38,9 @@ fn delays_shutdown(input: &PlanInput<'_>, cluster: &str, pod: &LiveObject, voter
         && engine.is_none_or(|engine| stop_delay(engine, &pod.value) == StopDelay::StableLeader)
 }
 
-/// Adds the steps that transfer leadership, if needed. Returns the steps that the leader's restart must depend on.
+/// Adds the steps that transfer leadership, if needed. Returns the steps that the member's restart must depend on.
+///
+/// Every voter gets these steps, because an earlier restart can start an election. The executor skips a follower's transfer.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
@@ -51,20 +53,23 @@ pub fn steps(
         return before;
     };
     let voters = topology.voters.len();
+    let Some(voter) = topology.voters.get(address) else { return before };
     if voters < 2 || delays_shutdown(input, cluster, pod, voters) {
         return before;
     }
     let action = restart_in_pod(input, cluster, (key, pod)).zip(topology.members.get(address));
     let Some((action, member)) = action else { return before };
-    plan.findings.note(format!(
-        "{} is the leader. If the leader's pod stops before a new leader is elected, the database may stop responding. \
-         tsinfra therefore transfers leadership first, without stopping the pod.{}",
-        host(address),
-        match voters < MIN_VOTERS {
-            true => "",
-            false => " After this restart, pods delay their shutdown until a new leader is elected.",
-        }
-    ));
+    if voter.is_leader {
+        plan.findings.note(format!(
+            "{} is the leader. If the leader's pod stops before a new leader is elected, the database may stop responding. \
+             tsinfra therefore transfers leadership first, without stopping the pod.{}",
+            host(address),
+            match voters < MIN_VOTERS {
+                true => "",
+                false => " After this restart, pods delay their shutdown until a new leader is elected.",
+            }
+        ));
+    }
     let (object, cluster) = (key.clone(), cluster.to_owned());
     let others_running = Expect::OthersRunning {
         object: object.clone(),
@@ -73,7 +78,7 @@ pub fn steps(
         id: member.id,
     };
     let title = format!(
-        "restart the process of {} {} inside its pod to trigger a leader election",
+        "if {} {} is the leader, restart its process inside its pod to trigger an election",
         pool.title, key.name
     );
     let because = "its DNS name must resolve until a new leader is elected";
@@ -83,9 +88,9 @@ pub fn steps(
     let expects = vec![others_running, Expect::Ready { object }];
     let until = Until::Database { cluster, fact: condition };
     let id = plan.add_step(StepName::TransferLeadership(key), Step { expects, until, ..base });
-    let since = pod.as_pod().started_at().map(str::to_owned);
-    let until = Until::Restarted { object: key.clone(), uid: pod.uid().to_owned(), since };
+    // A skipped transfer restarts nothing, so any start time is acceptable.
+    let until = Until::Restarted { object: key.clone(), uid: pod.uid().to_owned(), since: None };
     let title = format!("wait for {} {} to be ready", pool.title, key.name);
-    let wait = Step::waiting(title, "a later step restarts it again", [id].into(), until, timeout);
+    let wait = Step::waiting(title, "a later step replaces the pod", [id].into(), until, timeout);
     [plan.add_step(StepName::Ready(key), wait)].into()
 }

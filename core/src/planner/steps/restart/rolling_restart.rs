@@ -154,9 +154,7 @@ impl<'a> RollingRestart<'a> {
         for old_pod in ready {
             let address = address(input, old_pod.0);
             let Some(member) = topology.members.get(&address) else { continue };
-            if is_leader(old_pod.0) {
-                before = handover::steps(input, plan, (cluster, pool), old_pod, &address, before);
-            }
+            before = handover::steps(input, plan, (cluster, pool), old_pod, &address, before);
             let causes_downtime = facts::membership::quorum::is_indispensable(
                 input,
                 (cluster, pool),

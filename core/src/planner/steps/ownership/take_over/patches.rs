@@ -105,11 +105,9 @@ impl Takeover<'_, '_> {
                 patch["spec"]["publishNotReadyAddresses"] = json!(true);
             }
         }
-        let because = match key.kind {
-            Kind::PodDisruptionBudget => {
-                "the next plan replaces it, because a pod with two budgets cannot be evicted"
-            }
-            _ => "it belongs to the imported cluster",
+        let because = match key.kind.info().is_replaced_on_import {
+            true => "the next plan replaces it, because a pod with two budgets cannot be evicted",
+            false => "it belongs to the imported cluster",
         };
         (patch, because)
     }
