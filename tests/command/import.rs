@@ -85,7 +85,7 @@ fn tie_volume_to_its_node(folder: &Path, member: &str) -> String {
             json!({ "required": { "nodeSelectorTerms": [{ "matchExpressions": [on_node] }] } });
         let volume = ObjectKey::cluster_scoped(Kind::PersistentVolume, volume);
         cluster
-            .edit_as("kubectl", &volume, &json!({ "spec": { "nodeAffinity": affinity } }))
+            .edit_as("kubectl", &volume, &json!({ "spec": { "nodeAffinity": affinity, "persistentVolumeReclaimPolicy": "Retain" } }))
             .expect("a patch");
         node
     })

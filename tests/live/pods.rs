@@ -75,7 +75,9 @@ fn restart_with_power_cuts(plant: &PodFixture) {
         plant.run(&format!("{member} restarted"), &["restart", member, "--auto-approve"])
     };
     let (mut member, mut restarted) = (MEMBERS[0], Vec::new());
-    for _ in MEMBERS {
+    // Each power cut adds about 4 minutes, so CI runs one.
+    let cuts = if cfg!(feature = "pods") { MEMBERS.len() } else { 1 };
+    for _ in 0..cuts {
         restarted.push(member);
         let others = MEMBERS.into_iter().filter(|pod| *pod != member);
         let peer = others.min_by_key(|pod| (!share_region([member, pod]), restarted.contains(pod)));

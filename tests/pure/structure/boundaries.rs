@@ -78,7 +78,7 @@ fn collections_have_a_deterministic_order() {
 }
 
 /// The functions that reach a control plane with other permissions than `tsinfra rbac` prints for their stack.
-const OTHER_PERMISSIONS: [&str; 13] = [
+const OTHER_PERMISSIONS: [&str; 15] = [
     // This has an expired certificate, and therefore no permissions.
     "accidents.rs: expired_kubeconfig_is_reported",
     // The audit log records one user.
@@ -89,6 +89,8 @@ const OTHER_PERMISSIONS: [&str; 13] = [
     // The proxy sends requests with exactly the printed permissions.
     "harness.rs: program",
     "harness.rs: run_concurrently",
+    // A takeover needs the namespace's administrator, as the manual states.
+    "import/site.rs: new",
     // The entry point of all other tests.
     "kubernetes.rs: enter",
     "kubernetes.rs: target",
@@ -96,6 +98,7 @@ const OTHER_PERMISSIONS: [&str; 13] = [
     "late_writes.rs: deleted_lock_is_not_recreated",
     "late_writes.rs: create_does_not_overwrite",
     // The tests in real pods are about the database.
+    "pods/plant/import.rs: import",
     "pods/plant/zones.rs: real_database_survives_a_zone_outage",
     "pods/plant.rs: start",
     // This has exactly the printed permissions, on its own control plane.

@@ -39,6 +39,16 @@ fn real_database_survives_import() {
     assert_eq!(plant.failed_writes(), failed, "writes failed during the takeover");
     tools.assert_kept(&before, "after the takeover");
 
+    plant.assert_all_rows();
+    assert_eq!(plant.cluster_id(), cluster_id);
+    // The chart's pods have no metrics, so the restart alone waits 9 minutes for replication.
+    if cfg!(feature = "pods") {
+        restart_and_scale(plant, &tools, &cluster_id);
+    }
+}
+
+fn restart_and_scale(mut plant: PodFixture, tools: &Tools, cluster_id: &str) {
+    let failed = plant.failed_writes();
     let (pods, rest) = (tools.identities("pods"), tools.identities("services,pvc"));
     plant.run("restarted", &["restart", "--auto-approve"]);
     for (name, pod) in tools.identities("pods") {
@@ -59,7 +69,7 @@ fn real_database_survives_import() {
     plant.assert_rows(written);
     assert_eq!(plant.cluster_id(), cluster_id);
 
-    plant.assert_start_needs_data(&tools, "datanode-2");
+    plant.assert_start_needs_data(tools, "datanode-2");
     plant.assert_rows(written);
 }
 
