@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use tsinfra::desired::rbac::{RbacResource, VERBS, rows};
 use tsinfra::k8s::rbac::PermissionRow;
-use tsinfra::permissions::table::{RbacResource, VERBS, rows};
 
 use crate::golden_file;
 

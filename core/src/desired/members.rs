@@ -1,5 +1,6 @@
 //! The DNS addresses of a cluster's members, and the container settings that the database engine specifies for each pool.
 
+pub(super) mod durability;
 pub mod password;
 
 use std::collections::BTreeSet;

@@ -8,8 +8,7 @@ use serde_json::{Value, json};
 
 use super::storage::TierHosts;
 use super::{
-    DesiredObject, certificates, durability, labels, members, pending_restart, pod, protection,
-    seed, spread,
+    DesiredObject, certificates, labels, members, pending_restart, pod, protection, seed, spread,
 };
 use crate::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, Kind, ObjectKey, tier_address_annotation,
@@ -27,7 +26,7 @@ pub fn object(
 ) -> (ObjectKey, DesiredObject) {
     let names = stack.pool_names(cluster, pool);
     let key = stack.stateful_set(&cluster.name, &pool.name);
-    let durability = durability::for_pool(stack, observed, cluster, &key);
+    let durability = members::durability::for_pool(stack, observed, cluster, &key);
     let spec = ClusterSpec { durability, ..members::spec(stack, cluster) };
     let workload = members::workload_for(&spec, stack, cluster, pool);
     let spread = spread::when_unsatisfiable(stack, observed, (pool, &key), hosts);

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::json;
 
-use crate::permissions::table::{AccessLevel, PolicyRule, rules};
+use crate::desired::rbac::{AccessLevel, PolicyRule, rules};
 use crate::stack::Stack;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

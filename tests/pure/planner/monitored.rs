@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
+use tsinfra::desired::rbac::PolicyRule;
 use tsinfra::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey};
 use tsinfra::lock::StackLock;
 use tsinfra::observed::{LiveObject, Observed, ReadScope};
 use tsinfra::permissions::required::{for_action, for_scope};
-use tsinfra::permissions::table::PolicyRule;
 use tsinfra::plan::step::Action;
 use tsinfra::plan::{Plan, PlanPurpose};
 use tsinfra::rehearsal::monitors::rules::{Actor, SafetyMonitor};

@@ -3,9 +3,9 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use tsinfra::desired::rbac::{AccessLevel, PolicyRule, rules};
 use tsinfra::permissions::missing;
 use tsinfra::permissions::required::for_plan;
-use tsinfra::permissions::table::{AccessLevel, PolicyRule, rules};
 use tsinfra::plan::rule::Rule;
 use tsinfra::plan::step::{Action, Step};
 use tsinfra::world::{Permission, Permissions};

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use crate::sandbox::api_server::requests;
 use crate::sandbox::cluster::{SimCluster, is_terminating, uid};
 use crate::sandbox::values::{at, ensure_object, list, put, remove_field, text};
-use tsinfra_core::desired::member_pod;
+use tsinfra_core::desired::pod::member_pod;
 use tsinfra_core::k8s::fields::hex;
 use tsinfra_core::k8s::object::{Kind, ObjectKey};
 use tsinfra_core::names;

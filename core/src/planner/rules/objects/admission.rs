@@ -8,7 +8,8 @@ pub mod fix;
 
 use serde_json::json;
 
-use crate::desired::{Desired, DesiredObject, member_pod};
+use crate::desired::pod::member_pod;
+use crate::desired::{Desired, DesiredObject};
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::k8s::views::StatefulSetView;
 use crate::observed::{LiveObject, Observed};

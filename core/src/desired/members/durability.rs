@@ -8,7 +8,7 @@ use crate::stack::{Cluster, Stack};
 
 /// Returns whether a pool replicates synchronously or asynchronously: as the stack sets, or else as the pool or the cluster's
 /// other pools do now. `None` if the stack sets no mode and no existing pod template configures one.
-pub(super) fn for_pool(
+pub(in crate::desired) fn for_pool(
     stack: &Stack,
     observed: &Observed,
     cluster: &Cluster,

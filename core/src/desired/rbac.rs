@@ -49,7 +49,7 @@ pub const VERBS: [&str; 7] = ["get", "list", "watch", "create", "update", "patch
 /// The sort key (`rbac_section`) of the RBAC rule for events, which is printed after the kinds that have the same key.
 const EVENTS_SECTION: u8 = 2;
 
-/// Returns every permission that tsinfra may need, in output order. [`super::required`] computes the subset for one plan.
+/// Returns every permission that tsinfra may need, in output order. `permissions::required` computes the subset for one plan.
 pub fn rows() -> Vec<(RbacResource, PermissionRow)> {
     let of_kinds = Kind::ALL.into_iter().flat_map(|kind| {
         let resource = move |row: &PermissionRow| {
