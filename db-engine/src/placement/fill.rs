@@ -11,7 +11,7 @@ use super::packing::draft::PlacementDraft;
 use super::packing::exact::holders::assign_holders;
 use super::packing::exact::is_ruled_out;
 use super::packing::quotas::TransferQuotas;
-use super::packing::repair::{Repair, insert_incoming};
+use super::packing::repair::{PackingRepair, insert_incoming};
 use super::packing::replica_index::ReplicaIndex;
 use super::packing::search::{MAX_REPLICAS, search};
 use super::packing::shed::shed;
@@ -112,7 +112,7 @@ fn fill_once<'a>(
     let residents = ReplicaIndex::new(layout, may_give);
     let mut arrived = vec![Vec::new(); layout.members().len()];
     shed_and_pack(&mut draft, rule, goal.separation, shares, levels, &residents, &mut arrived);
-    Repair {
+    PackingRepair {
         rule,
         shares,
         replica_index: &residents,

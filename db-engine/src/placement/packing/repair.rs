@@ -16,7 +16,7 @@ const MAX_MEMBERS_EXAMINED: usize = 96;
 /// The maximum number of replicas tried per source member. If none of them can move, the rest probably cannot either.
 const MAX_REPLICAS_TRIED: usize = 24;
 
-pub(crate) struct Repair<'a> {
+pub(crate) struct PackingRepair<'a> {
     pub(crate) rule: &'a SeparationRule,
     pub(crate) shares: &'a Shares,
     pub(crate) replica_index: &'a ReplicaIndex,
@@ -32,7 +32,7 @@ type DonorQueue = BTreeSet<(Reverse<u64>, u32)>;
 /// A candidate move, ordered by: extra bytes moved, then the gap between replica size and target deficit, then replica index.
 type RepairCandidate = (i128, u128, usize);
 
-impl Repair<'_> {
+impl PackingRepair<'_> {
     /// Brings members within their limits, as far as single moves can. A member with a deficit pulls the cheapest replica that
     /// covers it, or else the largest. A member with an excess pushes a replica to a member with space.
     pub(crate) fn run(&self, draft: &mut PlacementDraft<'_>, arrived: &mut [Vec<u32>]) {
