@@ -26,8 +26,7 @@ func (p *plane) apiserverFlags() []string {
 		"--etcd-servers=" + etcdURL,
 		// Real nodes come by the bridge. There is no other way into this namespace.
 		"--bind-address=0.0.0.0", "--advertise-address=127.0.0.1", "--secure-port=6443",
-		// Nobody reaches the server through the service `kubernetes`, and its
-		// reconciler would refuse a loopback address.
+		// The reconciler of the Service `kubernetes` would refuse a loopback address. See serveAPIService.
 		"--endpoint-reconciler-type=none",
 		"--service-cluster-ip-range=10.96.0.0/16",
 		"--service-account-issuer=https://kubernetes.default.svc",

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 
@@ -72,10 +73,13 @@ func (g *machines) isReady(ctx context.Context, name string) error {
 	return fmt.Errorf("node %s is not ready yet", name)
 }
 
-// obey runs one command: `on NAME`, `off NAME` (all processes are killed, the disk stays), `proxy NAME` (starts kube-proxy) or
-// `wipe NAME` (empties the disk of a node that is off).
+// obey runs one command: `on NAME`, `off NAME` (all processes are killed, the disk stays), `proxy NAME` (starts kube-proxy),
+// `wipe NAME` (empties the disk of a node that is off) or `load FILE` (imports an image archive on every node).
 func (g *machines) obey(ctx context.Context, line string) error {
 	verb, name, _ := strings.Cut(line, " ")
+	if verb == "load" {
+		return g.load(ctx, name)
+	}
 	machine := g.all[name]
 	if machine == nil {
 		return fmt.Errorf("there is no machine %q", name)
@@ -93,7 +97,18 @@ func (g *machines) obey(ctx context.Context, line string) error {
 		}
 		return os.RemoveAll(machine.disk)
 	}
-	return fmt.Errorf("unknown command %q: use on, off, proxy or wipe", verb)
+	return fmt.Errorf("unknown command %q: use on, off, proxy, wipe or load", verb)
+}
+
+func (g *machines) load(ctx context.Context, archive string) error {
+	for name, machine := range g.all {
+		socket := fmt.Sprintf("/proc/%d/root/run/containerd/containerd.sock", machine.process.Pid)
+		command := exec.CommandContext(ctx, "ctr", "--address", socket, "--namespace", "k8s.io", "images", "import", archive)
+		if output, err := command.CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w: %s", name, err, output)
+		}
+	}
+	return nil
 }
 
 func (g *machines) kill() {

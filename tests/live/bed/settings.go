@@ -57,8 +57,8 @@ nodeLeaseDurationSeconds: 8
 func (m *machine) podNetwork() []byte {
 	return fmt.Appendf(nil, `{"cniVersion": "0.4.0", "name": "bed", "plugins": [{
   "type": "bridge", "bridge": %q, "hairpinMode": true,
-  "ipam": {"type": "host-local", "dataDir": "/var/lib/cni/networks",
+  "ipam": {"type": "host-local", "dataDir": "/var/lib/cni/networks", "routes": [{"dst": "%s/32", "gw": %q}],
     "ranges": [[{"subnet": %q, "rangeStart": "10.200.%d.2", "rangeEnd": "10.200.%d.250"}]]}
 }, {"type": "tuning", "sysctl": {"net.ipv4.tcp_retries2": "6"}}]}
-`, podBridge, machineCIDR, m.number, m.number)
+`, podBridge, apiServiceAddress, bridgeAddress, machineCIDR, m.number, m.number)
 }
