@@ -17,6 +17,7 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hyper::Method;
 use tokio::sync::OnceCell as AsyncOnceCell;
 
 pub use client::connect::LiveOptions;
@@ -35,7 +36,7 @@ use crate::world::{
     DryRunRequest, DryRunResult, Permission, Permissions, ReadError, StepOutput, World, WriteError,
 };
 use client::connect::SelectedCluster;
-use client::request::ApiClient;
+use client::request::{ApiClient, ApiRequest, BodyKind, percent_encode};
 use read::observe::Observer;
 
 /// A real Kubernetes cluster, selected by a kubeconfig. Using it requires a tokio runtime with I/O and timers.
@@ -152,6 +153,21 @@ impl World for LiveWorld {
         version: Option<&ObjectVersion>,
     ) -> Result<ObjectVersion, WriteError> {
         write::swap::swap(&self.api_for_writes().await?, object, manifest, version).await
+    }
+
+    async fn emit_event(&self, namespace: &str, event: &Value) {
+        let path = format!("/api/v1/namespaces/{}/events", percent_encode(namespace));
+        if let Ok(api) = self.api_for_writes().await {
+            drop(
+                api.send(&ApiRequest::with_body(
+                    Method::POST,
+                    path,
+                    BodyKind::Plain,
+                    event.clone(),
+                ))
+                .await,
+            );
+        }
     }
 
     async fn missing_permissions(&self, permissions: &Permissions) -> Vec<Permission> {

@@ -1,5 +1,5 @@
 //! Deploys the same objects with tsinfra, kubectl, Helm and kapp, each on a fresh control plane and as an ordinary user: `cargo
-//! bench --bench peers [-- CLUSTERS] [TOOL...] [starved]`. Has the same prerequisites as the live tests.
+//! bench --bench peers [-- CLUSTERS] [TOOL...] [starved]`. `-- idle` measures an idle unattended run instead. Has the same prerequisites as the live tests.
 #![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 #[expect(dead_code, reason = "the live tests use the rest")]
@@ -8,6 +8,7 @@ mod live {
     pub(crate) mod bed;
     pub(crate) mod twin;
 }
+mod idle;
 mod reaction;
 mod server;
 #[path = "../../tests/large/stacks.rs"]
@@ -69,6 +70,9 @@ fn main() {
         return;
     }
     let has_arg = |word: &str| std::env::args().any(|it| it == word);
+    if has_arg("idle") {
+        return idle::print(&live::bed::install_tools("helm").expect("kubectl").join("kubectl"));
+    }
     let clusters = std::env::args().find_map(|it| it.parse().ok()).unwrap_or(CLUSTERS);
     let all = !TOOLS.iter().any(|tool| has_arg(tool.name));
     let peers = live::bed::build("../../benches/peers/build-tools").expect("the peers are built");

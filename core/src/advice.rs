@@ -6,6 +6,7 @@ mod problems;
 mod health;
 pub mod replication;
 pub mod tolerance;
+pub mod unattended;
 
 use crate::apply::pods;
 use crate::k8s::object::{Kind, ObjectKey};

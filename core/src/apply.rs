@@ -34,7 +34,8 @@ use crate::k8s::object::Kind;
 use crate::observed::ReadScope;
 use crate::plan::Plan;
 use crate::plan::graph::{Schedule, StepGraph};
-use crate::plan::step::{Action, StepId};
+use crate::plan::policy::window::Postponement;
+use crate::plan::step::{Action, Step, StepId};
 use crate::world::World;
 use event::{StepEvent, StepEventKind};
 use expect::Staleness;
@@ -46,9 +47,24 @@ use retry::RECHECK_TIMEOUT;
 use running::RunningSteps;
 use step_context::{ApplyGuards, StepContext};
 
-pub use outcome::{ApplyOutcome, LockError, StepOutcome};
+pub use outcome::{ApplyOutcome, LockError, StepOutcome, end_label};
+
+/// The caller's part in an apply.
+#[async_trait::async_trait(?Send)]
+pub trait Supervisor {
+    /// Runs before the first step, once the stack has its lock and its state.
+    async fn begin(&self) {}
+
+    /// Decides whether a step starts now. Steps that do not depend on a postponed step continue.
+    fn admit(&self, _plan: &Plan, _step: &Step) -> Result<(), Postponement> {
+        Ok(())
+    }
+}
+
+impl Supervisor for () {}
 
 struct ApplyRun<'a> {
+    supervisor: &'a dyn Supervisor,
     world: &'a dyn World,
     plan: &'a Plan,
     restarts: PlannedRestarts<'a>,
@@ -66,13 +82,25 @@ pub async fn run(
     plan: &Plan,
     lock_request: &LockRequest,
     stop: &AtomicBool,
+    on_event: impl FnMut(&StepEvent),
+    on_lock_event: impl FnMut(&LockEvent),
+) -> ApplyOutcome {
+    run_supervised(world, plan, lock_request, stop, &(), on_event, on_lock_event).await
+}
+
+pub async fn run_supervised(
+    world: &dyn World,
+    plan: &Plan,
+    lock_request: &LockRequest,
+    stop: &AtomicBool,
+    supervisor: &dyn Supervisor,
     mut on_event: impl FnMut(&StepEvent),
     mut on_lock_event: impl FnMut(&LockEvent),
 ) -> ApplyOutcome {
     let (restarts, first_seen) = (PlannedRestarts::from_plan(plan), RefCell::default());
     let (backups, on_event) =
         (backup::Sessions::new(lock_request), RefCell::new(&mut on_event as _));
-    let run = ApplyRun { world, plan, restarts, first_seen, backups, stop, on_event };
+    let run = ApplyRun { supervisor, world, plan, restarts, first_seen, backups, stop, on_event };
     match plan.only_reads_databases() {
         true => run.run_without_lock().await,
         false => run.run_under_lock(lock_request, &mut on_lock_event).await,
@@ -83,6 +111,7 @@ impl ApplyRun<'_> {
     /// Runs the plan of a backup, which takes the lock only for its cut and does not write the stack's state.
     async fn run_without_lock(&self) -> ApplyOutcome {
         let mut outcome = ApplyOutcome::default();
+        self.supervisor.begin().await;
         self.run_steps(None, &mut outcome).await;
         outcome
     }
@@ -198,6 +227,7 @@ impl ApplyRun<'_> {
             outcome.inventory_error = Some(step_outcome);
             return false;
         }
+        self.supervisor.begin().await;
         let identities = ClusterIds::new(self.world, self.plan, lock_guard, self.stop, inventory);
         self.run_steps(Some((lock_guard, &identities)), outcome).await;
         let is_lock_lost = outcome
@@ -222,6 +252,10 @@ impl ApplyRun<'_> {
                 && running.has_free_slot()
                 && let Some(id) = schedule.start_next()
             {
+                if let Err(why) = self.supervisor.admit(self.plan, &self.plan.steps[id]) {
+                    outcome.postponed.insert(id.clone(), why);
+                    continue;
+                }
                 running.start(move |is_waiting| async move {
                     self.run_step(id, guards, &is_waiting).await
                 });

@@ -19,6 +19,7 @@ pub mod services;
 pub mod spread;
 pub mod stateful_set;
 pub mod storage;
+pub mod unattended;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -194,9 +195,9 @@ impl DesiredPool {
 /// preserve live values whose change would restart members needlessly.
 pub fn build(stack: &Stack, observed: &Observed) -> Desired {
     let observed = &*without_foreign_members(stack, observed);
+    let mut objects = BTreeMap::from_iter(unattended::objects(stack, observed));
     let (stack, deferred) = with_deferred_scale_in(stack, observed);
     let stack = stack.as_ref();
-    let mut objects = BTreeMap::new();
     objects.insert(ObjectKey::cluster_scoped(Kind::Namespace, &stack.namespace), namespace(stack));
     let mut foreign_classes = BTreeMap::new();
     let mut tiers: BTreeMap<String, BTreeSet<ObjectKey>> = BTreeMap::new();

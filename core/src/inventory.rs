@@ -4,6 +4,9 @@
 //! have an owner.
 
 pub mod compression;
+pub mod control;
+pub mod history;
+pub mod record;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +25,7 @@ use crate::stack::addresses::RenameMap;
 
 /// The state format that this program writes. It reads any state with the same major version. Unknown fields from a
 /// later minor version are ignored, and dropped on the next write.
-pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 11 };
+pub const INVENTORY_FORMAT: Format = Format { major: 1, minor: 12 };
 
 /// The state of a stack.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

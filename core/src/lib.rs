@@ -20,6 +20,6 @@ pub mod planner;
 pub mod survey;
 pub mod apply;
 pub mod permissions;
-pub mod reconcile;
 pub mod advice;
+pub mod reconcile;
 pub mod render;

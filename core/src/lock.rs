@@ -53,6 +53,13 @@ pub struct StackLock {
     pub more_in_progress: usize,
 }
 
+/// The start of the holder's name if an unattended run holds the lock. Such a run gives way to every other command.
+pub const UNATTENDED_HOLDER: &str = "unattended run ";
+
+pub fn is_unattended(holder: &str) -> bool {
+    holder.starts_with(UNATTENDED_HOLDER)
+}
+
 impl StackLock {
     pub fn key(namespace: &str, stack: &str) -> ObjectKey {
         ObjectKey::namespaced(Kind::Lease, namespace, format!("tsinfra-{stack}"))

@@ -97,6 +97,16 @@ pub fn backup_job_name(subject: &str, hash: &str) -> String {
     format!("restic-{}-{hash}", readable.trim_end_matches('-'))
 }
 
+/// The name of the CronJob of unattended runs, and of its ServiceAccount.
+pub fn unattended_name(stack: &str) -> String {
+    format!("tsinfra-{stack}")
+}
+
+/// The name of the roles of unattended runs. Stacks with the same name in different namespaces need separate ClusterRoles.
+pub fn unattended_role_name(namespace: &str, stack: &str) -> String {
+    format!("tsinfra:{namespace}:{stack}:unattended")
+}
+
 pub fn budget_name(cluster: &str, domain: &str) -> String {
     format!("{cluster}-{domain}")
 }

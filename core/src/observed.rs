@@ -9,6 +9,7 @@ pub mod replication;
 pub mod shutdown;
 mod scope;
 mod supplied_certificate;
+pub mod usage;
 mod version;
 
 use std::borrow::Cow;
@@ -80,6 +81,9 @@ pub struct Observed {
     /// The certificate in each requested `tls.secret`, or the reason why members cannot use that Secret.
     #[serde(skip)]
     pub supplied_certificates: BTreeMap<ObjectKey, Result<SuppliedCertificate, String>>,
+    /// The usage of each requested volume by PVC, or the reason why it is unknown.
+    #[serde(skip)]
+    pub usage: BTreeMap<ObjectKey, Result<usage::VolumeUsage, String>>,
     /// The time of the observation in Unix seconds. Set only for a stack with backups, whose ages a plan shows.
     #[serde(skip)]
     pub time: i64,
@@ -220,6 +224,15 @@ impl LiveObject {
                 || status.restarts() > Some(1) && status.last_exit_code().unwrap_or(0) != 0
         };
         !self.is_ready() && self.as_pod().statuses().any(fails)
+    }
+
+    /// Returns whether the pod was ready, and has become unready although its container is still running.
+    pub fn has_lost_readiness(&self) -> bool {
+        let time = |text: Option<&str>| text?.parse::<jiff::Timestamp>().ok();
+        let changed =
+            time(self.condition("Ready").and_then(|it| it["lastTransitionTime"].as_str()));
+        !self.is_ready()
+            && time(self.as_pod().started_at()).is_some_and(|started| Some(started) < changed)
     }
 
     /// Returns whether the pod receives client traffic: it is ready and not terminating.

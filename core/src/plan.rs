@@ -11,7 +11,7 @@ pub mod effect;
 pub mod graph;
 pub mod identity;
 pub mod impact;
-pub mod leaders;
+pub mod policy;
 pub mod redact;
 pub mod region_impact;
 pub mod remedy;
@@ -33,8 +33,8 @@ use crate::inventory::Inventory;
 use crate::k8s::object::ObjectKey;
 use crate::observed::DatabaseScope;
 use crate::sealed::Format;
-use crate::stack::ResourceMove;
 use crate::stack::addresses::{RenameMap, ResourceAddress};
+use crate::stack::{Repair, ResourceMove};
 use drift::{Drift, StateUpdate};
 use graph::{DependencyCycle, StepGraph};
 use invocation::Invocation;
@@ -51,7 +51,7 @@ pub use basis::{Connection, MembershipSnapshot, PlanBasis};
 /// A plan with a different major version is refused. Unknown fields from a later minor version are ignored, so such fields must
 /// be for display only. [`Step`], [`PlanBasis`] and the types in them are the exception: an unknown field, action, precondition
 /// or wait rejects the whole file, so that no step runs partly understood and no check is skipped.
-pub const PLAN_FORMAT: Format = Format { major: 1, minor: 16 };
+pub const PLAN_FORMAT: Format = Format { major: 1, minor: 17 };
 
 /// A complete description of an apply, computed in advance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -98,6 +98,9 @@ pub struct Plan {
     #[serde(rename = "outlooks", default)]
     pub impacts: Vec<RegionImpact>,
     pub notes: Vec<String>,
+    /// The steps that repair the stack as it was last applied, rather than change it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub repairs: BTreeMap<StepId, Repair>,
     /// The fixes for members that will not recover automatically, by pod name. Plan files keep only the text of these fixes.
     #[serde(skip)]
     pub remedies: BTreeMap<String, Remedy>,

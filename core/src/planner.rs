@@ -12,6 +12,7 @@ pub mod rules;
 pub mod state;
 pub mod steps;
 pub mod phases;
+mod repairs;
 
 use std::collections::BTreeSet;
 
@@ -35,7 +36,7 @@ use crate::planner::rules::objects::{
 use crate::planner::rules::storage::interrupted_destroy;
 use crate::planner::steps::databases::{repair_replicas, unblock_database};
 use crate::planner::steps::ownership::{adopt, forget, take_over};
-use crate::planner::steps::storage::{helper_job, label_claims, rebind};
+use crate::planner::steps::storage::{expand_storage, helper_job, label_claims, rebind};
 use crate::planner::steps::teardown::delete_objects;
 use crate::stack::{RequestedOperation, Stack};
 use crate::world::DryRunRequest;
@@ -146,6 +147,7 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
     if plan.purpose == PlanPurpose::Apply {
         plan.missing = down_members::find(input, &plan, (selection, &parts));
     }
+    plan.repairs = repairs::find(input, &plan);
     plan.inventory = state::intent(input, &plan, &parts);
     let stored = input.observed.inventory.as_ref();
     plan.is_state_outdated = plan.selection.is_none() && !plan.inventory.has_same_content(stored);
@@ -169,17 +171,21 @@ fn plan_repair(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
             steps::backup::commands::steps(input, &mut draft, request);
             draft.findings.merge(rules::objects::job_images::report(&draft));
         }
+        RequestedOperation::Expand(sizes) => expand_storage::requested(input, &mut draft, sizes),
         _ => label_claims::steps(input, &mut draft),
     }
     if !matches!(
         input.stack.requested,
-        RequestedOperation::Maintenance { .. } | RequestedOperation::Backup { .. }
+        RequestedOperation::Maintenance { .. }
+            | RequestedOperation::Backup { .. }
+            | RequestedOperation::Expand(_)
     ) {
         phases::clear_stalls(input, &mut draft);
     }
     let mut inventory = state::current(input);
     state::note_unclean_stops(input, &mut inventory);
     let mut plan = draft.finish(input, inventory);
+    plan.repairs = repairs::find(input, &plan);
     state::note_temporary_settings(&plan.steps, &mut plan.inventory);
     plan.is_state_outdated = state::note_recreated_claims(input, &mut plan.inventory);
     state::note_deletions(&plan.steps, &mut plan.inventory);

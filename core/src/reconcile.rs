@@ -3,14 +3,18 @@
 //! The caller supplies the approver and receives events, so a terminal, a test or a daemon can drive the same loop.
 
 pub mod drill;
+pub mod journal;
+mod limits;
 pub mod replan;
 mod request;
 mod saved;
+pub mod unattended;
 
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+pub use limits::RunLimits;
 pub use request::{ReconcileOperation, ReconcileRequest};
 pub use saved::SavedApplyError;
 
@@ -18,9 +22,12 @@ use crate::apply::event::StepEvent;
 use crate::apply::lock_guard::{LockEvent, LockRequest};
 use crate::apply::{self, ApplyOutcome};
 use crate::permissions::missing;
+use crate::plan::policy::window::Postponement;
+use crate::plan::step::StepId;
 use crate::plan::{Plan, PlanPurpose};
 use crate::survey::PlanError;
 use crate::world::World;
+use limits::RunSupervisor;
 use replan::{REPLANS_MAX, ReplanEvent, ResumableApply};
 use request::ResolvedRequest;
 
@@ -32,6 +39,10 @@ const MAINTENANCE_PLANS_MAX: usize = 110;
 pub enum ReconcileEvent<'a> {
     /// A plan is ready for review. It may be refused or empty.
     Planned(&'a Plan),
+    /// These steps are outside the allow-list, so the plan is not applied.
+    NotAllowed(&'a Plan, &'a [StepId]),
+    /// The plan does not fit in the maintenance window now, and is not applied.
+    Postponed(&'a Plan, &'a Postponement),
     /// The execution of an approved plan begins.
     Applying(&'a Plan),
     Lock(&'a LockEvent),
@@ -44,6 +55,8 @@ pub enum ReconcileEvent<'a> {
         outcome: &'a ApplyOutcome,
         is_complete: bool,
     },
+    /// The history could not be written. Holds the reason.
+    NotRecorded(&'a str),
     /// Planning again after an apply found nothing left to do. Holds the new, empty plan.
     Converged(&'a Plan),
     /// The plan was applied, but planning again to check for remaining changes failed.
@@ -54,6 +67,19 @@ pub enum ReconcileEvent<'a> {
     FollowUp,
 }
 
+impl ReconcileEvent<'_> {
+    /// Returns the refusals or the failed steps that the event reports.
+    pub fn problems(&self) -> Vec<String> {
+        match self {
+            Self::Planned(plan) => {
+                plan.refusals.iter().map(|it| format!("{}; {}", it.reason, it.help)).collect()
+            }
+            Self::Applied { plan, outcome, .. } => outcome.reasons(plan),
+            _ => Vec::new(),
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReconcileEnd {
     /// The plan was applied, or had nothing to do.
@@ -61,6 +87,10 @@ pub enum ReconcileEnd {
     /// A safety rule or a missing permission refused the plan.
     Refused,
     Declined,
+    /// These steps are outside the allow-list. Nothing was written.
+    NotAllowed(Vec<StepId>),
+    /// The plan does not fit in the maintenance window now. Nothing was written.
+    Postponed(Postponement),
     /// The caller requested a stop while work remained.
     Interrupted,
     /// The apply stopped before all steps had completed.
@@ -76,6 +106,7 @@ pub struct Reconciler<'a> {
     pub lock_timeout: Duration,
     /// Ends all waits and prevents new steps from starting, once the caller sets it.
     pub stop: &'a AtomicBool,
+    pub limits: &'a RunLimits,
     /// Approves or declines a plan. Not called for refused plans, saved plans, or plans that only update the state.
     pub approve: &'a dyn Fn(&Plan) -> bool,
     pub on_event: &'a dyn Fn(ReconcileEvent<'_>),
@@ -94,8 +125,11 @@ impl Reconciler<'_> {
         // A backup that has become stale starts over, which is the decision of its caller.
         let can_replan = is_apply && !matches!(request.operation, ReconcileOperation::Backup(..));
         let is_maintenance = request.operation.is_maintenance();
+        // An unattended run decides again after each plan.
         let has_follow_ups = is_maintenance
-            || is_apply && matches!(request.operation, ReconcileOperation::Converge(_));
+            || is_apply
+                && matches!(request.operation, ReconcileOperation::Converge(_))
+                && self.limits.repair.is_none();
         let request = request.resolve(self.world).await?;
         let replan = can_replan.then_some(&request);
         let mut plan = request.plan(self.world).await?;
@@ -143,7 +177,10 @@ impl Reconciler<'_> {
         }
         match missing::refuse(self.world, plan).await.refusals.first() {
             Some(refusal) => Err(SavedApplyError::Forbidden(Box::new(refusal.clone()))),
-            None => Ok(self.execute(plan, None).await),
+            None => match self.check_limits(plan) {
+                Some(end) => Ok(end),
+                None => Ok(self.execute(plan, None).await),
+            },
         }
     }
 
@@ -158,11 +195,26 @@ impl Reconciler<'_> {
             ReconcileEnd::Refused
         } else if !plan.has_work() {
             ReconcileEnd::Complete
+        } else if let Some(end) = self.check_limits(plan) {
+            end
         } else if plan.is_state_only() || (self.approve)(plan) {
             self.execute(plan, replan).await
         } else {
             ReconcileEnd::Declined
         }
+    }
+
+    /// Reports and returns the result of a plan that the allow-list or the maintenance window keeps from starting.
+    fn check_limits(&self, plan: &Plan) -> Option<ReconcileEnd> {
+        let end = self.limits.check(plan, self.world.now())?;
+        match &end {
+            ReconcileEnd::NotAllowed(steps) => {
+                (self.on_event)(ReconcileEvent::NotAllowed(plan, steps))
+            }
+            ReconcileEnd::Postponed(why) => (self.on_event)(ReconcileEvent::Postponed(plan, why)),
+            _ => {}
+        }
+        Some(end)
     }
 
     /// Executes an approved plan. If the plan becomes stale and `replan` is set, continues with a new plan.
@@ -175,31 +227,56 @@ impl Reconciler<'_> {
             timeout: self.lock_timeout,
         };
         let on_lock = |event: &LockEvent| on_event(ReconcileEvent::Lock(event));
-        let on_step = |plan: &Plan, event: &StepEvent| on_event(ReconcileEvent::Step(plan, event));
+        let supervisor = &RunSupervisor::new(self, approved);
+        let on_step = |plan: &Plan, event: &StepEvent| {
+            supervisor.observe(plan, event);
+            on_event(ReconcileEvent::Step(plan, event));
+        };
         let (last, outcome) = match replan {
             Some(replan) => {
                 let (request, scope) = (&replan.planning(), replan.scope());
-                let apply = ResumableApply { world, request, scope, approved, lock_request, stop };
+                let apply = ResumableApply {
+                    world,
+                    request,
+                    scope,
+                    approved,
+                    lock_request,
+                    stop,
+                    supervisor,
+                };
                 let (last, outcome) =
                     apply.run(on_step, on_lock, |it| on_event(ReconcileEvent::Replan(it))).await;
                 (Cow::Owned(last), outcome)
             }
             None => {
                 let on_step = |event: &StepEvent| on_step(approved, event);
-                let outcome =
-                    apply::run(world, approved, lock_request, stop, on_step, on_lock).await;
+                let outcome = apply::run_supervised(
+                    world,
+                    approved,
+                    lock_request,
+                    stop,
+                    supervisor,
+                    on_step,
+                    on_lock,
+                )
+                .await;
                 (Cow::Borrowed(approved), outcome)
             }
         };
         let is_complete = outcome.is_complete(&last);
         let plan = if is_complete { approved } else { &*last };
         on_event(ReconcileEvent::Applied { plan, outcome: &outcome, is_complete });
-        if is_complete {
+        let detail = outcome.reasons(&last).join("; ");
+        let end = if is_complete {
             ReconcileEnd::Complete
-        } else if stop.load(Ordering::Relaxed) {
+        } else if stop.load(Ordering::Relaxed) || outcome.was_interrupted() {
             ReconcileEnd::Interrupted
         } else {
             ReconcileEnd::Halted(Box::new(outcome))
+        };
+        if let Err(why) = supervisor.end(&end, &detail).await {
+            on_event(ReconcileEvent::NotRecorded(&why));
         }
+        end
     }
 }

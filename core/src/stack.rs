@@ -47,6 +47,8 @@ pub use model::backup::{
 };
 pub use model::network::{AllowedSources, Discovery, Metrics, TrafficSource};
 pub use model::pod_patch::PodPatch;
+pub use model::schedule::{CronSchedule, MaintenanceWindow, local_time};
+pub use model::unattended::{Repair, Unattended};
 pub use model::{
     Cluster, Expose, ExposeKind, HELPER_IMAGE, Image, LocalVolume, PodIdentity, PodOptions, Pool,
     PrepareMode, Reclaim, Recycle, RequestedOperation, RunAsUser, Stack, Storage, Target, Tier,

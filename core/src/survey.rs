@@ -283,7 +283,11 @@ fn memberships(observed: &Observed) -> BTreeMap<String, MembershipSnapshot> {
 
 /// The stack's connection settings, as stored in a plan.
 pub fn connection(stack: &Stack) -> Connection {
-    match &stack.target {
+    connection_to(&stack.target)
+}
+
+pub fn connection_to(target: &Target) -> Connection {
+    match target {
         Target::Sandbox => Connection::Sandbox,
         Target::Kubernetes { kubeconfig, context } => {
             Connection::Kubernetes { kubeconfig: kubeconfig.clone(), context: context.clone() }

@@ -4,6 +4,7 @@
 //! simulated implementations cannot interpret them differently.
 
 mod permission;
+pub mod records;
 
 use std::time::Duration;
 
@@ -65,13 +66,21 @@ pub trait World {
         version: Option<&ObjectVersion>,
     ) -> Result<ObjectVersion, WriteError>;
 
+    /// Creates a Kubernetes Event. Events are informational, so a failure is ignored.
+    async fn emit_event(&self, _namespace: &str, _event: &Value) {}
+
     /// Returns those of the given RBAC permissions that the user lacks. Empty if permissions cannot be checked.
     async fn missing_permissions(&self, _permissions: &Permissions) -> Vec<Permission> {
         Vec::new()
     }
 
-    /// Returns the current time in RFC 3339, with microseconds. Apart from the times of backups, it is for display only.
+    /// Returns the current time in RFC 3339, with microseconds. Only backups and schedules depend on it.
     fn timestamp(&self) -> String;
+
+    /// Returns [`Self::timestamp`] in Unix seconds.
+    fn now(&self) -> i64 {
+        crate::backup::unix_seconds(&self.timestamp())
+    }
 
     /// Returns as soon as an object or database in `scope` may have changed, or after `timeout`.
     async fn wait_for_change(&self, scope: &ReadScope, timeout: Duration);
@@ -247,6 +256,9 @@ macro_rules! delegate_world {
         $crate::delegate_world!(# $to compare_and_swap<'a, 'b, 'c>(
             object: &'a $crate::k8s::object::ObjectKey, manifest: &'b ::serde_json::Value, version: Option<&'c $crate::observed::ObjectVersion>
         ) -> Result<$crate::observed::ObjectVersion, $crate::world::WriteError>);
+    };
+    (@ emit_event $to:tt) => {
+        $crate::delegate_world!(# $to emit_event<'a, 'b>(namespace: &'a str, event: &'b ::serde_json::Value) -> ());
     };
     (@ missing_permissions $to:tt) => {
         $crate::delegate_world!(# $to missing_permissions<'a>(

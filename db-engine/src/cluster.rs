@@ -334,7 +334,7 @@ impl ClusterSpec {
 }
 
 /// One database inside a cluster, as a stack declares it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseSpec {
     pub replicas: u32,
     /// The number of region groups at creation. `None` uses the engine's default.

@@ -3,9 +3,10 @@
 use clap::{ArgAction, Parser, Subcommand};
 
 use super::commands::maintenance;
+use super::commands::unattended::{history, pause};
 use super::commands::{
     apply, backup, connect, destroy, eject, graph, import, load, ownership, plan, rehearse, repair,
-    replace, restart, restore, sandbox, status, unlock,
+    replace, restart, restore, sandbox, status, unattended, unlock,
 };
 use super::input::verbosity::Verbosity;
 use super::offline::{
@@ -52,9 +53,11 @@ Exit codes:
   1    Error, such as invalid input or a failed read
   2    plan --detailed-exitcode: there are changes (with --refresh-only: there is drift)
        status --detailed-exitcode: the stack needs attention
+       apply --allow: a step needs approval
+       unattended: the stack needs attention
        fmt --check: a file is not formatted
        images --check: an image is missing
-  3    The plan is stale, or the apply stopped partway. Run `plan` and `apply` again
+  3    The plan is stale, the apply stopped partway, or the window is closed. Run `apply` again
   4    Refused by a safety rule, or not yet supported by this version
   5    A step timed out (run `apply` again to continue), or members are down (run `status`)
   130  Interrupted";
@@ -132,6 +135,18 @@ pub(super) enum CliCommand {
     /// Replace a member whose node or disk has permanently failed with an empty member
     #[command(after_help = replace::EXAMPLES)]
     Replace(replace::ReplaceOptions),
+    /// List who or what applied which plan, or show one of those plans
+    #[command(after_help = history::EXAMPLES)]
+    History(history::HistoryOptions),
+    /// Switch off scheduled backups and unattended repairs
+    #[command(after_help = pause::PAUSE_EXAMPLES)]
+    Pause(pause::PauseOptions),
+    /// Switch scheduled backups and unattended repairs on again
+    #[command(after_help = pause::RESUME_EXAMPLES)]
+    Resume(pause::ResumeOptions),
+    /// Take the due backups and make the allowed repairs once, as the CronJob of `[unattended]` does
+    #[command(after_help = unattended::EXAMPLES)]
+    Unattended(unattended::UnattendedOptions),
     /// Show a saved plan, or a stack with all defaults filled in
     #[command(after_help = show::EXAMPLES)]
     Show(show::ShowOptions),
@@ -197,6 +212,10 @@ impl CliCommand {
             Self::Restore(options) => options.run.json,
             Self::Repair(options) => options.run.json,
             Self::Replace(options) => options.run.json,
+            Self::History(options) => options.json,
+            Self::Pause(options) => options.shared.json,
+            Self::Resume(options) => options.json,
+            Self::Unattended(options) => options.json,
             Self::Show(options) => options.json,
             Self::Rehearse(options) => options.json,
             Self::Status(options) => options.json,

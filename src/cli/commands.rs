@@ -19,3 +19,4 @@ pub(crate) mod restore;
 pub(super) mod sandbox;
 pub(crate) mod status;
 pub(crate) mod unlock;
+pub(crate) mod unattended;

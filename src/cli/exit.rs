@@ -2,7 +2,6 @@
 
 use std::process::ExitCode;
 
-use crate::apply::StepOutcome;
 use crate::reconcile::ReconcileEnd;
 use crate::stack::StackErrors;
 use crate::world::ReadError;
@@ -14,7 +13,7 @@ pub(super) enum Exit {
     Success = 0,
     /// The input is invalid, or a read failed.
     Error = 1,
-    /// The plan has changes, and `plan` ran with `--detailed-exitcode`.
+    /// Something needs a person: `--detailed-exitcode` found changes or problems, or `--allow` does not cover the plan.
     Changes = 2,
     /// The plan is stale, or the apply stopped partway.
     Halted = 3,
@@ -34,17 +33,15 @@ impl From<Exit> for ExitCode {
 
 impl From<ReconcileEnd> for Exit {
     fn from(end: ReconcileEnd) -> Self {
-        let is_timeout = |end: &StepOutcome| matches!(end, StepOutcome::TimedOut(_));
         match end {
             ReconcileEnd::Complete => Self::Success,
             ReconcileEnd::Refused => Self::Refused,
             ReconcileEnd::Declined => Self::Error,
             ReconcileEnd::Interrupted => Self::Interrupted,
             ReconcileEnd::Halted(outcome) if outcome.lock_error.is_some() => Self::Error,
-            ReconcileEnd::Halted(outcome) if outcome.failed.values().any(is_timeout) => {
-                Self::TimedOut
-            }
-            ReconcileEnd::Halted(_) => Self::Halted,
+            ReconcileEnd::Halted(outcome) if outcome.has_timed_out() => Self::TimedOut,
+            ReconcileEnd::NotAllowed(_) => Self::Changes,
+            ReconcileEnd::Halted(_) | ReconcileEnd::Postponed(_) => Self::Halted,
         }
     }
 }

@@ -3,10 +3,11 @@
 use clap::Command;
 
 /// The heading and the subcommands of each group. A subcommand that is not listed appears under [`OTHERS`].
-const GROUPS: [(&str, &[&str]); 6] = [
+const GROUPS: [(&str, &[&str]); 7] = [
     ("Main commands", &["init", "plan", "apply", "status", "destroy"]),
     ("Maintenance", &["restart", "stop", "start", "vacate", "repair", "replace", "unlock"]),
     ("Backups", &["backup", "backups", "drill", "restore"]),
+    ("History and unattended runs", &["history", "pause", "resume", "unattended"]),
     ("Access and monitoring", &["connect", "rbac", "images", "alerts", "dashboard"]),
     (
         "Stack files and state",

@@ -19,7 +19,7 @@ use super::output::screen::Screen;
 use super::{holder, planning, worlds};
 use crate::apply::ApplyOutcome;
 use crate::plan::{Plan, PlanPurpose};
-use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileOperation, Reconciler};
+use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileOperation, Reconciler, RunLimits};
 use crate::render;
 use crate::world::World;
 
@@ -28,12 +28,13 @@ pub(super) struct Terminal<'a> {
     pub(super) options: &'a RunOptions,
     /// True if a printed plan shows every field of new objects.
     pub(super) full: bool,
+    pub(super) limits: &'a RunLimits,
     pub(super) screen: &'a Screen,
 }
 
 impl<'a> Terminal<'a> {
     pub(super) fn new(options: &'a RunOptions, screen: &'a Screen) -> Self {
-        Self { options, full: false, screen }
+        Self { options, full: false, limits: RunLimits::NONE, screen }
     }
 
     /// Fails if `--json` is used without `--auto-approve`, because a program cannot answer a confirmation prompt.
@@ -108,6 +109,7 @@ impl<'a> Terminal<'a> {
             holder: &holder::name(),
             lock_timeout: self.options.lock.patience,
             stop: &printer.stop,
+            limits: self.limits,
             approve: &|plan| {
                 self.confirm(plan).map_err(|error| not_confirmed.set(Some(error))).is_ok()
             },
@@ -136,6 +138,15 @@ impl<'a> Terminal<'a> {
         } else {
             plan_output::print_text(plan, self.full, self.screen);
         }
+    }
+
+    fn print_not_started(self, plan: &Plan) {
+        self.screen.json_line(&render::json::outcome_message(
+            plan,
+            &ApplyOutcome::default(),
+            false,
+            plan.steps.len(),
+        ));
     }
 
     fn print_outcome(self, plan: &Plan, outcome: &ApplyOutcome, complete: bool) {
@@ -175,6 +186,21 @@ impl EventPrinter<'_> {
         let mut progress = self.progress.borrow_mut();
         match event {
             ReconcileEvent::Planned(plan) => self.terminal.print_plan(plan),
+            ReconcileEvent::NotAllowed(plan, steps) if json => {
+                screen.json_line(&render::json::not_allowed(plan, steps));
+                self.terminal.print_not_started(plan);
+            }
+            ReconcileEvent::NotAllowed(plan, steps) => {
+                screen.print(&render::outcome::not_allowed(plan, steps, screen.paint))
+            }
+            ReconcileEvent::Postponed(plan, postponement) if json => {
+                screen.json_line(&render::json::diagnostic(&postponement.why));
+                self.terminal.print_not_started(plan);
+            }
+            ReconcileEvent::Postponed(_, postponement) => {
+                screen.print(&render::outcome::postponed(postponement, screen.paint))
+            }
+            ReconcileEvent::NotRecorded(why) => screen.note(&render::outcome::not_recorded(why)),
             ReconcileEvent::Applying(plan) => {
                 // Register the handlers now: the spawned task does not start until this task first yields.
                 let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);

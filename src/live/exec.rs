@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use crate::k8s::object::ObjectKey;
 use crate::live::client::errors::{ApiError, RequestAttributes};
 use crate::live::client::request::{ApiClient, request_attributes};
+use crate::observed::usage::{VolumeMount, VolumeUsage};
 use crate::world::WriteError;
 
 /// The timeout for a restart command, which only has to trigger the restart.
@@ -66,6 +67,21 @@ pub(crate) async fn exec(
         }
         None => Ok(()),
     }
+}
+
+/// The timeout for measuring a volume. `df` hangs if the storage does not respond.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(crate) async fn volume_usage(
+    api: &ApiClient,
+    claim: &ObjectKey,
+    mount: &VolumeMount,
+) -> Result<VolumeUsage, String> {
+    let (namespace, command) = (claim.namespace.as_deref().unwrap_or_default(), mount.command());
+    let run = run_argv(api, (namespace, &mount.pod), (&mount.container, &command), "");
+    let output = timeout(USAGE_TIMEOUT, run).await.map_err(|_| "`df` timed out")??;
+    VolumeUsage::parse(&output.stdout)
+        .ok_or_else(|| format!("`df` failed: {}", output.stderr.trim()))
 }
 
 /// The limit for each output stream of a command, in bytes.

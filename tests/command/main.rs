@@ -33,6 +33,7 @@ mod released;
 mod replication;
 mod sandbox_file;
 mod secrets;
+mod unattended;
 mod validate_many;
 mod signals;
 mod slips;

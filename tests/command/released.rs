@@ -239,7 +239,12 @@ fn saved_plan_ignores_wording() {
             fs::write(folder.path().join("saved.plan"), text).expect("written");
             let applied = run(folder.path(), &["apply", "saved.plan", "--auto-approve"]);
             assert_eq!(applied.status.code(), Some(0), "{name}: {}", err(&applied));
-            fs::read_to_string(folder.path().join(".tsinfra/sandbox.json")).expect("a sandbox")
+            let text = fs::read_to_string(folder.path().join(".tsinfra/sandbox.json"));
+            let mut sandbox: Value = serde_json::from_str(&text.expect("a sandbox")).expect("JSON");
+            // The history stores the plan, with its messages.
+            let objects = sandbox["objects"].as_object_mut().expect("objects");
+            objects.retain(|key, _| !key.ends_with(".history"));
+            sandbox
         });
         assert!(original == reworded, "{name}: the sandboxes differ");
     }

@@ -25,6 +25,9 @@ use textwrap::core::display_width;
 use tsinfra::apply::{expect, wait};
 use tsinfra::desired::naming::renames;
 use tsinfra::inventory::Inventory;
+use tsinfra::inventory::control::Control;
+use tsinfra::inventory::history::History;
+use tsinfra::inventory::record::ClusterRecord as _;
 use tsinfra::k8s::fields::path::PathElement;
 use tsinfra::k8s::fields::{self, merge};
 use tsinfra::k8s::object::{Kind, LABEL_STACK, ObjectKey};
@@ -205,6 +208,12 @@ fn inventory(bytes: &[u8]) {
             },
             "data": { "inventory.json": text },
         });
+        let records = json!({ "data": { "history.json": text, "unattended.json": text } });
+        drop(Control::from_config_map(Some(&records)));
+        if let Ok(history) = History::from_config_map(Some(&records)) {
+            let table = tsinfra::render::status::history::table(&history);
+            assert!(!table.contains('\x1b'), "a control character reaches the terminal");
+        }
         match Inventory::from_config_map(&config_map) {
             Ok(inventory) => {
                 let again = Inventory::from_config_map(&inventory.to_config_map());

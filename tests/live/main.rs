@@ -47,3 +47,4 @@ mod concurrent;
 mod tls;
 mod transcript;
 mod twin;
+mod unattended;

@@ -29,21 +29,11 @@ pub(crate) struct RestrictedUser {
 impl RestrictedUser {
     /// Creates the service account, and writes its kubeconfig to `folder`.
     pub(crate) fn new(name: &str, administrator: &Path, folder: &Path) -> Self {
-        let token = runtime().block_on(async {
-            let client = client(administrator).await;
-            let accounts = "/api/v1/namespaces/default/serviceaccounts";
-            post(&client, accounts, &json!({ "metadata": { "name": name } })).await;
-            let day = json!({ "spec": { "expirationSeconds": 86_400 } });
-            let response = post(&client, &format!("{accounts}/{name}/token"), &day).await;
-            response["status"]["token"].as_str().expect("a token").to_owned()
-        });
-        let access = fs::read_to_string(administrator).expect("the control plane's kubeconfig");
-        let with_token = |line: &str| match line.split_once("token: ") {
-            Some((before, _)) => format!("{before}token: {token}\n"),
-            None => format!("{line}\n"),
-        };
+        let accounts = "/api/v1/namespaces/default/serviceaccounts";
+        let account = json!({ "metadata": { "name": name } });
+        runtime().block_on(async { post(&client(administrator).await, accounts, &account).await });
         let kubeconfig = folder.join("kubeconfig-ordinary");
-        fs::write(&kubeconfig, access.lines().map(with_token).collect::<String>()).expect("a file");
+        write_kubeconfig(administrator, ("default", name), &kubeconfig);
         Self { account: format!("default:{name}"), kubeconfig, granted: RefCell::default() }
     }
 
@@ -87,6 +77,30 @@ impl RestrictedUser {
             pause(RBAC_DELAY);
         }
     }
+}
+
+/// Writes a kubeconfig with a new token of an existing ServiceAccount.
+pub(crate) fn write_kubeconfig(administrator: &Path, (namespace, name): (&str, &str), file: &Path) {
+    let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{name}/token");
+    let day = json!({ "spec": { "expirationSeconds": 86_400 } });
+    let response =
+        runtime().block_on(async { post(&client(administrator).await, &path, &day).await });
+    let token = response["status"]["token"].as_str().expect("a token");
+    let access = fs::read_to_string(administrator).expect("the control plane's kubeconfig");
+    let with_token = |line: &str| match line.split_once("token: ") {
+        Some((before, _)) => format!("{before}token: {token}\n"),
+        None => format!("{line}\n"),
+    };
+    fs::write(file, access.lines().map(with_token).collect::<String>()).expect("a file");
+}
+
+/// Asks the API server whether a kubeconfig's user may send a request.
+pub(crate) fn is_allowed(kubeconfig: &Path, attributes: &Value) -> bool {
+    let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
+    let review = json!({ "spec": { "resourceAttributes": attributes } });
+    let response =
+        runtime().block_on(async { post(&client(kubeconfig).await, path, &review).await });
+    response["status"]["allowed"] == true
 }
 
 /// Applies RBAC manifests like `kubectl apply --server-side`, so that the server parses the YAML.

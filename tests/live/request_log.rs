@@ -156,7 +156,8 @@ pub(crate) fn broken_rules(all: &[LoggedRequest], destroys: &BTreeSet<usize>) ->
         if !request.is_write() {
             continue;
         }
-        if request.is_creation() {
+        // Each request with `generateName` creates a different object.
+        if request.is_creation() && request.body["metadata"]["generateName"].is_null() {
             let clear = request.client_status.filter(|code| *code < 500).and(request.ended);
             let before = created.insert((run, object), clear);
             if before.is_some_and(|clear| clear.is_none_or(|clear| clear > request.started)) {
@@ -172,6 +173,8 @@ pub(crate) fn broken_rules(all: &[LoggedRequest], destroys: &BTreeSet<usize>) ->
             }
             if request.is_successful_write() {
                 existing.remove(object);
+                // Kubernetes deletes the history together with its owner, the state.
+                existing.remove(format!("{object}.history").as_str());
             }
         }
         if request.is_destructive() && !destroys.contains(&run) {

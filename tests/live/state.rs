@@ -82,7 +82,12 @@ fn summary(key: &ObjectKey, live: &LiveObject) -> String {
             text("/spec/containers/0/resources/limits/memory")
         ),
         Kind::StorageClass => format!("{} {}", text("/provisioner"), text("/reclaimPolicy")),
-        Kind::NetworkPolicy | Kind::PodMonitor => String::new(),
+        Kind::NetworkPolicy | Kind::PodMonitor | Kind::CronJob | Kind::ServiceAccount => {
+            String::new()
+        }
+        Kind::Role | Kind::RoleBinding | Kind::ClusterRole | Kind::ClusterRoleBinding => {
+            String::new()
+        }
         Kind::Job => format!("{} done", number("/status/succeeded")),
         Kind::Namespace | Kind::ConfigMap | Kind::Lease | Kind::Secret | Kind::Node => {
             String::new()

@@ -11,7 +11,7 @@ use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::Action;
 use tsinfra::plan::{Plan, PlanPurpose};
 use tsinfra::reconcile::{
-    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler,
+    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
 };
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::{self, Stack};
@@ -63,6 +63,7 @@ impl<'a> TestCaller<'a> {
             holder: "the test",
             lock_timeout: Duration::ZERO,
             stop: &stop,
+            limits: RunLimits::NONE,
             approve: &|_| {
                 log.borrow_mut().push("approve?");
                 log.borrow().iter().filter(|it| **it == "approve?").count() <= self.approvals

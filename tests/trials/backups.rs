@@ -14,7 +14,7 @@ use tsinfra::plan::PlanPurpose;
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::drill::DrillRequest;
 use tsinfra::reconcile::{
-    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler,
+    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
 };
 use tsinfra::rehearsal::faults::fault::Fault::{self, *};
 use tsinfra::rehearsal::faults::faulty::FaultyWorld;
@@ -82,6 +82,7 @@ fn run(
         holder,
         lock_timeout,
         stop,
+        limits: RunLimits::NONE,
         approve: &|_| true,
         on_event: &on_event,
     };

@@ -11,6 +11,7 @@ mod mistaken;
 mod rows;
 mod separation;
 mod simulated;
+mod unattended;
 mod zones;
 
 /// With the system allocator, allocation took 25% of a trial's time.

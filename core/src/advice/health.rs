@@ -60,7 +60,7 @@ pub(super) fn stalled_pod(key: &ObjectKey, pod: &LiveObject, now: &str) -> Optio
         return Some(format!("{name} keeps restarting after an error"));
     }
     let unready = readiness_changed(pod)?;
-    if pod.as_pod().started_at().and_then(unix_seconds).is_some_and(|started| started < unready) {
+    if pod.has_lost_readiness() {
         return Some(format!("{name} is running, but its readiness probe fails"));
     }
     let waited = unix_seconds(now)? - unready;

@@ -4,6 +4,9 @@
 //! concurrently but write one at a time, so a process that lost the lock while paused makes at most one more write. An
 //! interrupted apply is resumed by planning again from the observed state.
 
+mod priority;
+
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -16,7 +19,9 @@ use crate::lock::{
 };
 use crate::observed::{LiveObject, ObjectVersion, ReadScope};
 use crate::plan::step::{Action, StepId};
+use crate::world::records::StackRecords;
 use crate::world::{World, WriteError};
+use priority::LockContender;
 
 /// How often a waiting step reads the cluster again if no change is signaled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -67,6 +72,8 @@ pub struct LockGuard<'a> {
     stack: &'a str,
     state: Mutex<LeaseState>,
     write_permit: Mutex<()>,
+    /// True once an unattended holder has found that it must stop.
+    is_yielding: Cell<bool>,
 }
 
 struct LeaseState {
@@ -98,6 +105,11 @@ pub async fn acquire<'a>(
     let begun = world.elapsed();
     let (mut watch, mut is_reported, mut unconfirmed) =
         (LeaseObserver::default(), false, Vec::new());
+    let mut contender = LockContender::new(
+        StackRecords { world, namespace, stack },
+        &request.holder,
+        request.timeout,
+    );
     loop {
         let observed = world.observe(&scope).await.map_err(|error| failed(error.to_string()))?;
         let lease = observed.objects.get(&key);
@@ -112,7 +124,14 @@ pub async fn acquire<'a>(
                 latest: String::new(),
                 unconfirmed,
             });
-            LockGuard { world, namespace, stack, state, write_permit: Mutex::new(()) }
+            LockGuard {
+                world,
+                namespace,
+                stack,
+                state,
+                write_permit: Mutex::new(()),
+                is_yielding: Cell::new(false),
+            }
         };
         if let Some((lock, version)) =
             lease.and_then(|lease| find_applied_write(lease, &unconfirmed))
@@ -138,13 +157,11 @@ pub async fn acquire<'a>(
                     Err(refused) => return Err(failed(refused.to_string())),
                 }
             }
-            LockAvailability::Held(lock)
-                if stop.load(Ordering::Relaxed)
-                    || world.elapsed().saturating_sub(begun) >= request.timeout =>
-            {
-                return Err(LockError::Taken(lock));
-            }
             LockAvailability::Held(lock) => {
+                let waited = world.elapsed().saturating_sub(begun);
+                if stop.load(Ordering::Relaxed) || !contender.keeps_waiting(&lock, waited).await {
+                    return Err(LockError::Taken(lock));
+                }
                 if !std::mem::replace(&mut is_reported, true) {
                     on_event(&LockEvent::Waiting(lock));
                 }
@@ -174,6 +191,7 @@ impl LockGuard<'_> {
     /// Records in the lock's Lease that a step is about to write. Fails if the lock was lost.
     pub async fn begin(&self, step: &StepId) -> Result<(), StepOutcome> {
         let mut state = self.state.lock().await;
+        self.give_way(&state.lock).await?;
         state.started_steps.insert(step.0.clone());
         state.latest.clone_from(&step.0);
         drop(state);
@@ -198,12 +216,20 @@ impl LockGuard<'_> {
     pub async fn renew(&self) -> Result<(), StepOutcome> {
         let mut state = self.state.lock().await;
         if self.world.elapsed().saturating_sub(state.written_at) < LEASE_DURATION / 3 {
-            return Ok(());
+            return if self.is_yielding.get() { Err(StepOutcome::Interrupted) } else { Ok(()) };
         }
         match self.write(&mut state).await {
-            Ok(()) | Err(LeaseWriteError::Unconfirmed(_)) => Ok(()),
+            Ok(()) | Err(LeaseWriteError::Unconfirmed(_)) => self.give_way(&state.lock).await,
             Err(LeaseWriteError::Lost) => Err(lock_lost()),
         }
+    }
+
+    /// Interrupts an unattended run that has been paused, or whose lock a person is waiting for.
+    async fn give_way(&self, lock: &StackLock) -> Result<(), StepOutcome> {
+        let Self { world, namespace, stack, .. } = *self;
+        let records = StackRecords { world, namespace, stack };
+        self.is_yielding.set(self.is_yielding.get() || priority::must_yield(records, lock).await);
+        if self.is_yielding.get() { Err(StepOutcome::Interrupted) } else { Ok(()) }
     }
 
     /// Proves that the lock is still held by writing its Lease. The write must be confirmed within [`RENEW_DEADLINE`].

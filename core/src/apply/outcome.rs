@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::lock::StackLock;
 use crate::plan::Plan;
+use crate::plan::policy::window::Postponement;
 use crate::plan::step::StepId;
+use crate::wording::escape_untrusted;
 use crate::world::{ReadError, StepOutput, WriteError};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,6 +79,8 @@ pub struct ApplyOutcome {
     pub outputs: BTreeMap<StepId, StepOutput>,
     /// Steps that ended without completing.
     pub failed: BTreeMap<StepId, StepOutcome>,
+    /// The steps that did not start because they did not fit in the maintenance window.
+    pub postponed: BTreeMap<StepId, Postponement>,
     pub inventory_error: Option<StepOutcome>,
     /// The reason that the plan is stale. If set, no step ran.
     pub stale: Option<String>,
@@ -104,11 +108,65 @@ impl ApplyOutcome {
             .any(|step_outcome| matches!(step_outcome, StepOutcome::Unknown(_)))
     }
 
+    /// True if a step ended because the run was asked to stop.
+    pub fn was_interrupted(&self) -> bool {
+        self.failed.values().any(|it| *it == StepOutcome::Interrupted)
+    }
+
+    /// Explains why a run of `plan` did not complete. The texts are safe to print.
+    pub fn reasons(&self, plan: &Plan) -> Vec<String> {
+        let steps = self.failed.iter().map(|(id, end)| {
+            let title = plan.steps.get(id).map_or(id.0.as_str(), |step| &step.title);
+            let (how, why) = end.describe();
+            format!("{title}: {}: {why}", end_label(how))
+        });
+        let id_mismatch =
+            self.cluster_id_mismatch.as_ref().map(|why| format!("different database: {why}"));
+        let unsaved = |end: &StepOutcome| {
+            format!("the stack's state could not be saved: {}", end.describe().1)
+        };
+        let lock = self.lock_error.as_ref().map(|not_held| match not_held {
+            LockError::Taken(lock) => format!("the stack is locked by {}", lock.holder),
+            LockError::Failed(why) => why.clone(),
+        });
+        let postponed = self.postponed.values().next().map(|it| it.why.clone());
+        let others = [
+            self.stale.clone(),
+            id_mismatch,
+            self.inventory_error.as_ref().map(unsaved),
+            lock,
+            postponed,
+        ];
+        steps.chain(others.into_iter().flatten()).map(|line| escape_untrusted(&line)).collect()
+    }
+
+    /// True if nothing failed, and the remaining steps wait for the maintenance window.
+    pub fn is_only_postponed(&self) -> bool {
+        !self.postponed.is_empty()
+            && self.failed.is_empty()
+            && self.inventory_error.is_none()
+            && self.cluster_id_mismatch.is_none()
+    }
+
+    pub fn has_timed_out(&self) -> bool {
+        self.failed.values().any(|it| matches!(it, StepOutcome::TimedOut(_)))
+    }
+
     pub fn is_complete(&self, plan: &Plan) -> bool {
         self.done.len() == plan.steps.len()
             && self.inventory_error.is_none()
             && self.lock_error.is_none()
             && self.stale.is_none()
             && self.cluster_id_mismatch.is_none()
+    }
+}
+
+/// Converts the JSON value of a step's result (`how`) to a label for users. The JSON values must stay stable.
+pub fn end_label(how: &str) -> &str {
+    match how {
+        "unknown" => "result unknown",
+        "unseen" => "read failed",
+        "another database" => "different database",
+        other => other,
     }
 }

@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::catalog::{BackupSeries, BackupSummary};
 use crate::inventory::Inventory;
+use crate::inventory::record::owner_reference;
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::observed::{LiveObject, Observed};
 use crate::stack::{BackupSpec, Repository, Stack};
@@ -54,8 +55,7 @@ pub fn manifest(
         ("namespace".to_owned(), json!(key.namespace)),
     ]);
     if let Some(state) = state {
-        let owner = json!({ "apiVersion": "v1", "kind": "ConfigMap", "name": state.value["metadata"]["name"], "uid": state.uid() });
-        metadata.insert("ownerReferences".to_owned(), json!([owner]));
+        metadata.insert("ownerReferences".to_owned(), json!([owner_reference(&state.value)]));
     }
     json!({
         "apiVersion": Kind::ConfigMap.api_version(),

@@ -57,6 +57,7 @@ pub fn stack(
         storage,
         clusters: [(name, copy)].into(),
         backups: BTreeMap::new(),
+        unattended: None,
         output_hosts: Default::default(),
         moved: Vec::new(),
         moved_modules: Vec::new(),

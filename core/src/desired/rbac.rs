@@ -6,10 +6,14 @@ use std::collections::BTreeSet;
 use db_engine::cluster::{Durability, EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
 
-use crate::backup::cache;
+use crate::backup::{cache, scratch};
 use crate::desired::services::metrics;
-use crate::desired::{certificates, secret_settings};
+use crate::desired::{certificates, secret_settings, unattended};
 use crate::inventory::Inventory;
+use crate::inventory::control::Control;
+use crate::inventory::history::History;
+use crate::inventory::record::ClusterRecord as _;
+use crate::k8s::kinds::KindPhase;
 use crate::k8s::object::Kind;
 use crate::k8s::rbac::{EVENTS, PermissionRow, RuleCondition};
 use crate::lock::StackLock;
@@ -97,8 +101,11 @@ impl RbacResource {
             Self::Objects(Kind::ConfigMap) => {
                 let caches =
                     stack.backups.keys().map(|it| cache::key(&stack.namespace, &stack.name, it));
+                let (namespace, name) = (&stack.namespace, &stack.name);
+                let control = stack.unattended.as_ref().map(|_| Control::key(namespace, name));
                 caches
-                    .chain([Inventory::key(&stack.namespace, &stack.name)])
+                    .chain([Inventory::key(namespace, name), History::key(namespace, name)])
+                    .chain(control)
                     .map(|it| it.name)
                     .collect()
             }
@@ -131,6 +138,9 @@ impl RbacResource {
                 let passwords = generated.filter_map(|it| it.credentials.clone());
                 names.map(|name: String| certificates::name(&name)).chain(passwords).collect()
             }
+            Self::Objects(kind) if kind.info().phase == KindPhase::Automation => {
+                [unattended::key(kind, &stack.namespace, &stack.name).name].into()
+            }
             Self::Objects(_) | Self::Core(_) => BTreeSet::new(),
         }
     }
@@ -148,6 +158,13 @@ impl RuleCondition {
             Self::RetainsVolumes => tier(|it| it.reclaim == Reclaim::Retain && !it.is_local()),
             Self::HasHelpers => tier(|it| it.prepare.is_some() || it.recycle == Recycle::Scrub),
             Self::HasBackups => !stack.backups.is_empty() || cluster(|it| it.restore.is_some()),
+            Self::IsUnattended => stack.unattended.is_some(),
+            Self::ExpandsVolumes => cluster(|it| {
+                it.pools
+                    .values()
+                    .flat_map(|pool| pool.storage())
+                    .any(|(_, it)| it.max_size.is_some())
+            }),
             Self::HasNetworkPolicy => cluster(|it| it.network_policy.is_some()),
             Self::HasPodMonitor => {
                 stack.clusters.values().any(|it| metrics::key(stack, it).is_some())
@@ -188,6 +205,8 @@ impl RuleCondition {
             Self::RetainsVolumes => "CSI tiers with `reclaim = \"retain\"`",
             Self::HasHelpers => "tiers with `prepare` or `recycle`",
             Self::HasBackups => "stacks with `[backup.NAME]` or `restore`",
+            Self::IsUnattended => "stacks with `[unattended]`",
+            Self::ExpandsVolumes => "volumes with `max_size`",
             Self::HasNetworkPolicy => "clusters with `network_policy`",
             Self::HasPodMonitor => "clusters with `metrics.discovery = \"pod-monitor\"`",
             Self::GeneratesPasswords => "clusters with `credentials.generate`",
@@ -221,6 +240,32 @@ impl RuleCondition {
 
 /// Returns the RBAC rules that a stack needs: for namespaced resources if `namespaced`, or else for cluster-scoped ones.
 pub fn rules(stack: &Stack, namespaced: bool, level: AccessLevel) -> Vec<PolicyRule> {
+    let mut rules = own_rules(stack, namespaced, level);
+    // Kubernetes lets a user grant only the permissions that the user has, so these cover the Role of unattended runs.
+    if level == AccessLevel::Full {
+        let missing = drill_rules(stack, namespaced)
+            .into_iter()
+            .filter(|it| !rules.iter().any(|own| own.covers(it)));
+        rules.extend(Vec::from_iter(missing));
+    }
+    rules
+}
+
+/// Returns the rules for the temporary stacks of scheduled drills.
+pub(super) fn drill_rules(stack: &Stack, namespaced: bool) -> Vec<PolicyRule> {
+    let drilled = stack.backups.values().filter(|it| it.drill.is_some());
+    let copies = drilled
+        .filter_map(|it| scratch::stack(stack, it, stack.clusters.get(&it.cluster)?, None).ok());
+    let rules = copies.flat_map(|copy| own_rules(&copy, namespaced, AccessLevel::Full));
+    rules
+        .map(|rule| PolicyRule {
+            why: vec!["run the temporary stack of a scheduled drill"],
+            ..rule
+        })
+        .collect()
+}
+
+pub(super) fn own_rules(stack: &Stack, namespaced: bool, level: AccessLevel) -> Vec<PolicyRule> {
     let rows = rows().into_iter().filter(|(resource, _)| resource.namespaced() == namespaced);
     let mut rules: Vec<PolicyRule> = Vec::new();
     for (target, row) in
@@ -241,6 +286,14 @@ pub fn rules(stack: &Stack, namespaced: bool, level: AccessLevel) -> Vec<PolicyR
 }
 
 impl PolicyRule {
+    /// True if this rule grants everything that `other` grants.
+    pub fn covers(&self, other: &Self) -> bool {
+        (self.group, self.resource) == (other.group, other.resource)
+            && other.verbs.iter().all(|verb| self.verbs.contains(verb))
+            && (self.names.is_empty()
+                || !other.names.is_empty() && self.names.is_superset(&other.names))
+    }
+
     /// Sorts and deduplicates a rule's verbs. Moves `create` to its own rule if needed: RBAC cannot restrict it by name.
     fn normalize(self) -> Vec<Self> {
         let sorted_verbs = |is_wanted: &dyn Fn(&str) -> bool| -> Vec<&'static str> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::services::{metrics, network_policy};
-use super::{Desired, certificates, members, storage};
+use super::{Desired, certificates, members, storage, unattended};
 use crate::backup::cache;
 use crate::k8s::kinds::KindListing;
 use crate::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, Labels, ObjectKey};
@@ -27,6 +27,7 @@ pub fn scope(stack: &Stack) -> ReadScope {
         gets.extend(stack.clusters.values().filter_map(|cluster| key_of(stack, cluster)));
     }
     gets.extend(stack.backups.keys().map(|name| cache::key(&stack.namespace, &stack.name, name)));
+    gets.extend(unattended::keys(stack));
     let optional = Kind::ALL.into_iter().filter(|it| it.info().listing == KindListing::IfPermitted);
     let namespace = Some(stack.namespace.clone());
     let list = |kind| ListRequest { kind, namespace: namespace.clone(), labels: Labels::new() };

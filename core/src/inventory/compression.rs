@@ -25,7 +25,7 @@ pub fn compress(text: &str) -> String {
 ///
 /// # Errors
 /// Returns a message if the input is corrupt or too large.
-pub(super) fn decompress(compressed: &str) -> Result<Vec<u8>, String> {
+pub fn decompress(compressed: &str) -> Result<Vec<u8>, String> {
     let bytes = STANDARD.decode(compressed).map_err(|error| error.to_string())?;
     let mut text = Vec::new();
     let read = GzDecoder::new(bytes.as_slice()).take(BYTES_MAX + 1).read_to_end(&mut text);

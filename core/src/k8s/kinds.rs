@@ -46,6 +46,8 @@ pub enum KindPhase {
     Support,
     /// StatefulSets, pods and PVCs, which make up a cluster's members. Each of these kinds has its own deletion steps.
     Members,
+    /// The CronJob of unattended runs, and its permissions. They belong to no cluster.
+    Automation,
 }
 
 /// The relationship between a stack and the objects of a kind.
@@ -149,6 +151,7 @@ kinds! {
     /// The ConfigMap that stores the stack's state.
     ConfigMap("v1", "configmaps", Environment, State) { listing: Never, rbac_section: 2 } [
         Always.to("store the stack's state").read(&["get"]).apply(&["create", "patch", "delete"]),
+        Always.to("keep the history of runs").read(&["get"]).apply(&["create", "update"]),
         HasBackups.to("keep a copy of the list of backups").read(&["get"]).apply(&["create", "update"]),
     ]
     /// The Lease that locks the stack during an apply.
@@ -161,6 +164,34 @@ kinds! {
         GeneratesPasswords.to("create the Secret with a generated password").read(&["get"]).dry_run(WRITES).apply(&["delete"]),
         IssuesCertificates.to("manage the TLS certificates, which grant `root` access to the database")
             .read(&["get"]).dry_run(WRITES).apply(&["delete"]),
+    ]
+    /// The identity of unattended runs.
+    ServiceAccount("v1", "serviceaccounts", Automation, Managed)
+    { listing: Never, rbac_section: 4 } [
+        IsUnattended.to("give unattended runs an identity").read(&["get"]).dry_run(WRITES).apply(&["delete"]),
+    ]
+    /// The permissions of unattended runs in the stack's namespace.
+    Role("rbac.authorization.k8s.io/v1", "roles", Automation, Managed)
+    { listing: Never, rbac_section: 4 } [
+        IsUnattended.to("grant permissions to unattended runs").read(&["get"]).dry_run(WRITES).apply(&["delete"]),
+    ]
+    RoleBinding("rbac.authorization.k8s.io/v1", "rolebindings", Automation, Managed)
+    { listing: Never, rbac_section: 4 } [
+        IsUnattended.to("grant permissions to unattended runs").read(&["get"]).dry_run(WRITES).apply(&["delete"]),
+    ]
+    /// The permissions of unattended runs for nodes and storage.
+    ClusterRole("rbac.authorization.k8s.io/v1", "clusterroles", Automation, Managed)
+    { is_namespaced: false, listing: Never, rbac_section: 4 } [
+        IsUnattended.to("grant permissions to unattended runs").read(&["get"]).dry_run(WRITES).apply(&["delete"]),
+    ]
+    ClusterRoleBinding("rbac.authorization.k8s.io/v1", "clusterrolebindings", Automation, Managed)
+    { is_namespaced: false, listing: Never, rbac_section: 4 } [
+        IsUnattended.to("grant permissions to unattended runs").read(&["get"]).dry_run(WRITES).apply(&["delete"]),
+    ]
+    /// The schedule of unattended runs, and the stack that they use.
+    CronJob("batch/v1", "cronjobs", Automation, Managed)
+    { listing: Never, rbac_section: 4 } [
+        IsUnattended.to("schedule unattended runs").read(&["get"]).dry_run(WRITES).apply(&["delete"]),
     ]
     /// A governing (headless) Service or a client Service.
     Service("v1", "services", Support, Managed) {} [
@@ -202,6 +233,7 @@ kinds! {
         RestartsProcesses.to("restart the database process without deleting its pod")
             .on("pods/exec").apply(&["get", "create"]),
         HasBackups.to("export data and run restic inside pods").on("pods/exec").apply(&["get", "create"]),
+        ExpandsVolumes.to("measure how full the volumes are").on("pods/exec").apply(&["get", "create"]),
         Repairs.to("link data files inside pods for `tsinfra repair`").on("pods/exec").apply(&["get", "create"]),
     ]
 }

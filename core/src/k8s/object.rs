@@ -88,6 +88,15 @@ pub const ANNOTATION_NAMES: &str = "tsinfra.dev/certificate-names";
 /// Annotation of a Secret whose password tsinfra generated: the database user.
 pub const ANNOTATION_PASSWORD_FOR: &str = "tsinfra.dev/generated-password-for";
 
+/// Annotation of a CronJob: the compressed stack that unattended runs use.
+pub const ANNOTATION_STORED_STACK: &str = "tsinfra.dev/stored-stack";
+/// Annotation of a CronJob: the SHA-256 of the stored stack.
+pub const ANNOTATION_STACK_DIGEST: &str = "tsinfra.dev/stack-digest";
+/// On the CronJob of unattended runs: the stack's `allow` list, so that a plan shows its changes.
+pub const ANNOTATION_ALLOW: &str = "tsinfra.dev/allow";
+/// Annotation of a CronJob: the tsinfra release that stored the stack.
+pub const ANNOTATION_RELEASE: &str = "tsinfra.dev/release";
+
 /// The provisioner of StorageClasses whose volumes are provisioned statically.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 

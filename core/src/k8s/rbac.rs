@@ -26,6 +26,9 @@ pub enum RuleCondition {
     Repairs,
     /// The stack has a `[backup.NAME]` or a `restore` key.
     HasBackups,
+    IsUnattended,
+    /// The stack has a volume with `max_size`.
+    ExpandsVolumes,
 }
 
 /// The RBAC verbs that tsinfra needs on one resource for one purpose.
@@ -44,9 +47,12 @@ pub struct PermissionRow {
     pub apply: &'static [&'static str],
 }
 
-/// The permission to list events. It is declared separately because `Kind` has no variant for events.
-pub const EVENTS: PermissionRow =
-    RuleCondition::Always.to("report why a step is still waiting").on("events").read(&["list"]);
+/// The permission to list and create events. It is declared separately because `Kind` has no variant for events.
+pub const EVENTS: PermissionRow = RuleCondition::Always
+    .to("report why a step is still waiting, and record each run")
+    .on("events")
+    .read(&["list"])
+    .apply(&["create"]);
 
 impl RuleCondition {
     /// Starts a permission table row with this condition and the purpose `why`. The row has no verbs yet.

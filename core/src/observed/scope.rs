@@ -8,6 +8,7 @@ use db_engine::secret::SecretKey;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::usage::VolumeMount;
 use crate::k8s::kinds::KindInfo;
 use crate::k8s::object::{Kind, LABEL_DOMAIN, LABEL_INHERITED, LABEL_STACK, Labels, ObjectKey};
 use crate::k8s::views::PodView;
@@ -36,6 +37,8 @@ pub struct ReadScope {
     pub metrics: Vec<(DatabaseScope, BTreeSet<ObjectKey>)>,
     /// The databases whose credentials Secret to validate before any login.
     pub logins: Vec<DatabaseScope>,
+    /// The mounted volumes whose usage to measure, by PVC.
+    pub mounts: BTreeMap<ObjectKey, VolumeMount>,
     /// The users' TLS Secrets to validate.
     pub tls_secrets: BTreeSet<ObjectKey>,
     /// The namespace and name of the stack whose state to read.

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use super::step::{Action, Risk, Step, StepId, Until};
+use db_engine::database_change::DatabaseCondition;
+
+use super::step::{Risk, Step, StepId, Until};
 use super::{Change, ChangeOperation, Plan};
 use crate::k8s::object::ObjectKey;
 
@@ -31,6 +33,37 @@ impl Plan {
             new.map(|(_, step)| format!("adds a step to {}", step.title))
         };
         forced.or_else(changed).or_else(new_step)
+    }
+
+    /// Returns the steps that only continue the work of `approved`.
+    pub fn steps_approved_by(&self, approved: &Self) -> BTreeSet<&StepId> {
+        let departing = approved.departing_members();
+        let forced =
+            self.conflicts.iter().filter(|it| it.is_forced && !approved.conflicts.contains(it));
+        let changed =
+            self.changes.iter().filter(|(key, change)| !is_approved(key, change, approved));
+        let new: BTreeSet<&ObjectKey> =
+            forced.map(|it| &it.object).chain(changed.map(|(key, _)| key)).collect();
+        // A new plan may choose other targets for the replicas of the same departing members.
+        let drains = |step: &Step| {
+            let Until::Database { cluster, fact: DatabaseCondition::ReplicasOn { .. } } =
+                &step.until
+            else {
+                return false;
+            };
+            let departing = |plan: &Self| {
+                let impacts = plan.impacts.iter().filter(|it| it.cluster == self.called(cluster));
+                impacts.flat_map(|it| it.departing.clone()).collect::<BTreeSet<String>>()
+            };
+            step.risk <= Risk::Moves
+                && !departing(self).is_empty()
+                && departing(self).is_subset(&departing(approved))
+        };
+        let is_covered = |(id, step): &(&StepId, &Step)| {
+            (is_step_approved(id, step, approved, &departing) || drains(step))
+                && !step.action.object().is_some_and(|it| new.contains(it))
+        };
+        self.steps.iter().filter(is_covered).map(|(id, _)| id).collect()
     }
 }
 
@@ -69,7 +102,7 @@ fn is_step_approved(
     approved: &Plan,
     departing: &BTreeSet<String>,
 ) -> bool {
-    if matches!(step.action, Action::Await | Action::Identify { .. }) {
+    if step.is_passive() {
         return true;
     }
     // Clearing stalled replication changes no data and no object.

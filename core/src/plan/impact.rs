@@ -100,7 +100,7 @@ impl Plan {
     }
 
     /// Returns the name of the cluster that a pod or a StatefulSet belongs to.
-    fn cluster_of(&self, object: &ObjectKey) -> String {
+    pub fn cluster_of(&self, object: &ObjectKey) -> String {
         let set = self.inventory.pools.set_of(object).unwrap_or_else(|| object.clone());
         let is_known = |name: &&str| {
             self.database(name).is_some() || self.inventory.clusters.contains_key(*name)

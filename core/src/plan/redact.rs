@@ -5,15 +5,23 @@ use serde_json::Value;
 
 use super::{FieldChange, Plan};
 use crate::k8s::fields::path::variable_of;
+use crate::k8s::object::ANNOTATION_STORED_STACK;
 
 pub const REDACTED: &str = "(sensitive value)";
 
 impl Plan {
-    /// Replaces the values of environment variables that look like secrets, in all changes and drift.
+    /// Replaces the values of environment variables that look like secrets, in all changes and drift. Also hides the stack
+    /// that a CronJob stores, which may contain the same values.
     pub fn redact(&mut self) {
         let changed = self.changes.values_mut().flat_map(|change| &mut change.fields);
         let drifted = self.drift.iter_mut().flat_map(|drift| &mut drift.fields);
         for FieldChange { path, before, after, .. } in changed.chain(drifted) {
+            if path.contains(ANNOTATION_STORED_STACK) {
+                [&mut *before, &mut *after]
+                    .into_iter()
+                    .flatten()
+                    .for_each(|value| *value = REDACTED.into());
+            }
             let variable = variable_of(path);
             [before, after].into_iter().flatten().for_each(|value| redact(variable, value));
         }

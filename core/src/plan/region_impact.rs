@@ -1,9 +1,11 @@
 //! How adding or removing members affects region replicas: the planned moves, and how data would spread without any moves.
 
+pub mod leaders;
+
 use db_engine::cluster::EngineKind;
 use serde::{Deserialize, Serialize};
 
-use super::leaders::LeaderCounts;
+use leaders::LeaderCounts;
 
 /// How adding or removing storage members affects the region replicas of one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 use super::graph::DependencyCycle;
 use super::step::Action;
 use super::{PLAN_FORMAT, Plan};
+use crate::inventory::compression;
 use crate::sealed::{self, Format, SealError};
 use crate::wording::escape_untrusted_json;
 
@@ -64,6 +65,26 @@ pub fn read(bytes: &[u8]) -> Result<Plan, SavedPlanError> {
     }
     plan.redact();
     Ok(plan)
+}
+
+/// Compresses a plan for the history. The result can be displayed and compared, but not applied: it has no manifests, which may
+/// contain secrets, and no list of objects.
+pub fn to_history(plan: &Plan) -> Option<String> {
+    let mut plan = plan.clone();
+    for step in plan.steps.values_mut() {
+        if let Action::Create { manifest, .. } | Action::Update { manifest, .. } = &mut step.action
+        {
+            manifest.take();
+        }
+    }
+    plan.basis.objects.clear();
+    plan.inventory.items.clear();
+    Some(compression::compress(&sealed::seal(serde_json::to_value(plan).ok()?).to_string()))
+}
+
+/// Reverses [`to_history`].
+pub fn from_history(packed: &str) -> Result<Plan, SavedPlanError> {
+    read(&compression::decompress(packed).map_err(SavedPlanError::Corrupt)?)
 }
 
 /// The first saved-plan format version in which each database statement lists its placeholders.

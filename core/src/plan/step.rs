@@ -101,6 +101,11 @@ impl Step {
         step
     }
 
+    /// True if the step only waits, or only annotates PVCs with their members' IDs. Such a step needs no approval.
+    pub fn is_passive(&self) -> bool {
+        matches!(self.action, Action::Await | Action::Identify { .. })
+    }
+
     pub fn waiting(
         title: String,
         because: impl Into<String>,

@@ -91,6 +91,7 @@ impl PlanDraft {
             conflicts: self.findings.conflicts.into_iter().collect(),
             impacts: self.impacts,
             notes: self.findings.notes,
+            repairs: BTreeMap::new(),
             missing: self.missing,
             conclusions: self.conclusions,
             inventory,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
 
-use crate::desired::{DesiredCluster, DesiredPool};
+use crate::desired::{DesiredCluster, DesiredPool, unattended};
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::plan::ChangeOperation;
 use crate::plan::step::{Action, Step, StepId, StepName};
@@ -82,6 +82,37 @@ pub fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     clusters().for_each(|cluster| limit_moves(input, plan, cluster));
     clear_stalls(input, plan);
     back_up_first(input, plan);
+    store_stack_first(input, plan);
+}
+
+/// The CronJob gets the new stack before anything else changes, so that an unattended run can finish an interrupted apply, and
+/// never reverts it.
+fn store_stack_first(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    if input.stack.unattended.is_none() {
+        return;
+    }
+    let key = |kind: Kind| unattended::key(kind, &input.stack.namespace, &input.stack.name);
+    // Only an administrator can bind a role that does not exist.
+    for (role, binding) in unattended::BINDINGS {
+        plan.steps.order_after(reconcile_ids(&key(binding)), after_reconcile(&key(role)));
+    }
+    let cron_job = key(Kind::CronJob);
+    if !plan.changes.contains_key(&cron_job) {
+        return;
+    }
+    let own: BTreeSet<ObjectKey> = unattended::keys(input.stack).collect();
+    let permissions = own.iter().filter(|it| **it != cron_job).flat_map(after_reconcile);
+    plan.steps.order_after(reconcile_ids(&cron_job), permissions);
+    let is_later = |step: &Step| {
+        !step.is_passive()
+            && !step
+                .action
+                .object()
+                .is_some_and(|it| own.contains(it) || it.kind == Kind::Namespace)
+    };
+    let later: Vec<StepId> =
+        plan.steps.all().filter(|(_, it)| is_later(it)).map(|(id, _)| id.clone()).collect();
+    plan.steps.order_after(later, after_reconcile(&cron_job));
 }
 
 /// With `before_risky_steps`, a cluster's backup precedes every change to the cluster.

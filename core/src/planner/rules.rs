@@ -39,6 +39,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Cluster(objects::unmanaged::warn_second_cluster),
     Check::Cluster(objects::takeover::check_recorded),
     Check::Stack(state_size::check),
+    Check::Stack(objects::job_images::check_release),
     Check::Cluster(network::warn_new_policy),
     Check::Pool(objects::pod_patch::check),
     Check::Stack(login::check),

@@ -7,7 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use db_engine::drivers::driver;
 
-use super::{ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler};
+use super::journal::RunJournal;
+use super::{
+    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
+};
 use crate::backup::task::BackupResult;
 use crate::backup::{cache, scratch};
 use crate::plan::selection::Selection;
@@ -15,6 +18,7 @@ use crate::plan::{Plan, PlanPurpose};
 use crate::stack::{BackupRequest, BackupSpec, Cluster, RequestedOperation, Stack};
 use crate::survey::{self, PlanError, PlanRequest, StackSurvey};
 use crate::world::StepOutput;
+use crate::world::records::StackRecords;
 
 /// The most plans that delete a temporary stack: its members, its PVCs, its volumes, and what remains.
 const TEARDOWN_PLANS_MAX: usize = 6;
@@ -52,6 +56,41 @@ pub enum DrillError {
 impl Reconciler<'_> {
     /// Runs a drill. `original` is the request for the stack that declares the backup, and `on_part` announces each part.
     pub async fn drill(
+        &self,
+        original: &ReconcileRequest<'_>,
+        drill: &DrillRequest<'_>,
+        on_part: &dyn Fn(&str),
+    ) -> Result<ReconcileEnd, DrillError> {
+        let Stack { namespace, name: stack, .. } = original.planning.stack;
+        let records = StackRecords { world: self.world, namespace, stack };
+        let journal = RunJournal::new(
+            records,
+            self.holder,
+            &drill.command().replacen(" STACK", "", 1),
+            self.limits.repair,
+        );
+        let causes = RefCell::new(Vec::new());
+        let on_event = |event: ReconcileEvent<'_>| {
+            causes.borrow_mut().extend(event.problems());
+            (self.on_event)(event);
+        };
+        journal.begin().await;
+        let parts = Reconciler {
+            limits: &RunLimits { is_part: true, ..RunLimits::default() },
+            on_event: &on_event,
+            ..*self
+        };
+        let result = parts.drill_parts(original, drill, on_part).await;
+        let cause =
+            result.as_ref().err().map(DrillError::to_string).or(causes.take().into_iter().next());
+        let end = result.as_ref().unwrap_or(&ReconcileEnd::Refused);
+        if let Err(why) = journal.end(end, &cause.unwrap_or_default()).await {
+            (self.on_event)(ReconcileEvent::NotRecorded(&why));
+        }
+        result
+    }
+
+    async fn drill_parts(
         &self,
         original: &ReconcileRequest<'_>,
         drill: &DrillRequest<'_>,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::apply::event::StepEvent;
 use crate::apply::lock_guard::{LockEvent, LockRequest};
-use crate::apply::{self, ApplyOutcome, StepOutcome};
+use crate::apply::{self, ApplyOutcome, StepOutcome, Supervisor};
 use crate::observed::ReadScope;
 use crate::plan::selection::Selection;
 use crate::plan::step::{Action, Step, StepId};
@@ -55,6 +55,7 @@ pub struct ResumableApply<'a> {
     pub approved: &'a Plan,
     pub lock_request: &'a LockRequest,
     pub stop: &'a AtomicBool,
+    pub supervisor: &'a dyn Supervisor,
 }
 
 impl ResumableApply<'_> {
@@ -69,11 +70,12 @@ impl ResumableApply<'_> {
         let (mut plan, mut replans, mut outputs) = (self.approved.clone(), 0, BTreeMap::new());
         loop {
             let events = |event: &StepEvent| on_event(&plan, event);
-            let running = apply::run(
+            let running = apply::run_supervised(
                 self.world,
                 &plan,
                 self.lock_request,
                 self.stop,
+                self.supervisor,
                 events,
                 &mut on_lock_event,
             );
@@ -121,9 +123,7 @@ impl ResumableApply<'_> {
     ) -> Result<Plan, String> {
         let started = self.world.elapsed();
         let mut pending = last.steps.iter().filter(|(id, _)| !outcome.done.contains(id));
-        let only_waits = pending.all(|(id, step)| {
-            matches!(step.action, Action::Await | Action::Identify { .. }) || step.clears_stall(id)
-        });
+        let only_waits = pending.all(|(id, step)| step.is_passive() || step.clears_stall(id));
         loop {
             let (plan, timeout) = match self.scope {
                 ApplyScope::Selected(selection) => (

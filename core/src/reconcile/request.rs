@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::replan::ApplyScope;
+use crate::k8s::object::ObjectKey;
 use crate::plan::invocation::Invocation;
 use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
@@ -30,6 +31,8 @@ pub enum ReconcileOperation<'a> {
     Backup(&'a BackupRequest, &'a str),
     /// Releases the whole stack. Holds the command line.
     Eject(&'a str),
+    /// Expands single PVCs, each to the given size.
+    Expand(&'a BTreeMap<ObjectKey, String>),
 }
 
 impl ReconcileOperation<'_> {
@@ -84,6 +87,10 @@ impl ReconcileRequest<'_> {
             }
             ReconcileOperation::Eject(command) => (
                 Stack { requested: RequestedOperation::Eject(command.to_owned()), ..stack.clone() },
+                all,
+            ),
+            ReconcileOperation::Expand(sizes) => (
+                Stack { requested: RequestedOperation::Expand(sizes.clone()), ..stack.clone() },
                 all,
             ),
             ReconcileOperation::Start(address) => (maintenance::start(stack, address)?, all),

@@ -6,6 +6,7 @@ use super::paint::Paint;
 use super::text::{
     MAX_DISPLAYED_CHARS, NAME_MAX, WIDTH, escape_untrusted, seconds, truncate, wrap_progress,
 };
+use crate::apply::end_label;
 use crate::apply::event::{StepEvent, StepEventKind};
 use crate::plan::Plan;
 use crate::plan::step::Action;
@@ -33,16 +34,6 @@ pub fn format_event(title: &str, what: &StepEventKind, paint: Paint, width: usiz
             let line = format!("{title}: {}: {}", end_label(how), escape_untrusted(why));
             paint.removed(&wrap_progress(&line, width))
         }
-    }
-}
-
-/// Converts the JSON value of a step's result (`how`) to a label for users. The JSON values must stay stable.
-pub(super) fn end_label(how: &str) -> &str {
-    match how {
-        "unknown" => "result unknown",
-        "unseen" => "read failed",
-        "another database" => "different database",
-        other => other,
     }
 }
 

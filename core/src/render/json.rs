@@ -19,7 +19,7 @@ use crate::plan::{Change, ChangeOperation, FieldChange, Plan};
 use crate::stack::ResourceMove;
 
 /// The version of the JSON output. A minor version only adds fields, and a major version may change them.
-pub const FORMAT_VERSION: &str = "1.14";
+pub const FORMAT_VERSION: &str = "1.15";
 
 /// Converts a plan to JSON. Values that look like secrets are redacted.
 pub fn plan(plan: &Plan) -> Value {
@@ -234,7 +234,7 @@ pub fn delay_message(why: &str) -> Value {
 /// Returns the stream message that explains why a run ended early.
 pub fn halt_message(plan: &Plan, outcome: &ApplyOutcome) -> Value {
     let stale = if outcome::is_stale(outcome) { "the plan is stale: " } else { "" };
-    diagnostic(&format!("{stale}{}", outcome::reasons(plan, outcome).join("; ")))
+    diagnostic(&format!("{stale}{}", outcome.reasons(plan).join("; ")))
 }
 
 /// Returns the last message of a stream, with the outcome.
@@ -254,6 +254,23 @@ pub fn outcome_message(
     };
     let more = json!({ "complete": complete, "stale": stale, "steps_left": steps_left, "summary": plan.summary() });
     line(if complete { "info" } else { "error" }, "outcome", &format!("{verb} {word}"), more)
+}
+
+/// Returns the stream message that lists the steps outside the allow-list.
+pub fn not_allowed(plan: &Plan, steps: &[StepId]) -> Value {
+    let step = |id: &StepId| json!({ "id": id, "title": plan.steps[id].title, "needs": outcome::allowing_kinds(plan, id) });
+    let message = format!("--allow does not cover {}", crate::wording::count(steps.len(), "step"));
+    line(
+        "error",
+        "not_allowed",
+        &message,
+        json!({ "steps": Vec::from_iter(steps.iter().map(step)) }),
+    )
+}
+
+/// Returns the stream message with the result of a command that has no plan of its own.
+pub fn report(message: &str, more: Value) -> Value {
+    line("info", "report", message, more)
 }
 
 /// Returns the stream message with the result of `stop`, `start` or `vacate`.

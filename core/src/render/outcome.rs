@@ -1,5 +1,6 @@
 //! Formats the result of an apply: the completed and remaining work.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use super::paint::Paint;
@@ -7,9 +8,14 @@ use super::plan::optional_count;
 use super::text::{count, escape_untrusted, wrap};
 use crate::apply::{ApplyOutcome, LockError, StepOutcome};
 use crate::lock::StackLock;
-use crate::plan::step::Action;
+use crate::plan::policy::window::Postponement;
+use crate::plan::policy::{StepKind, required_effects};
+use crate::plan::step::{Action, StepId};
 use crate::plan::{Plan, PlanPurpose, Refusal};
 use crate::reconcile::replan::ReplanEvent;
+
+/// The most steps outside an allow-list that are listed. The plan above shows them all.
+const STEPS_SHOWN: usize = 20;
 
 pub const FOLLOW_UP_MESSAGE: &str = "\nMore changes remain. These changes could not be planned until the previous steps had finished.\n\n";
 
@@ -53,7 +59,7 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
             count(sum.forget, "object")
         ),
     };
-    if plan.selection.is_some() {
+    if plan.selection.as_ref().is_some_and(|it| it.steps_left_out + it.refusals_left_out > 0) {
         let end = if plan.purpose == PlanPurpose::Destroy { " --destroy" } else { "" };
         let plain = plan.effective_invocation().command(&format!("plan STACK{end}"));
         let line = format!(
@@ -67,6 +73,50 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
 /// Formats the result of `stop`, `start` or `vacate`, from the empty plan that confirms it.
 pub fn conclusions(plan: &Plan) -> String {
     plan.conclusions.iter().map(|it| format!("\n{}\n", wrap(it, "", ""))).collect()
+}
+
+/// Lists the steps that the allow-list does not cover, each with the kinds that would allow it.
+pub fn not_allowed(plan: &Plan, steps: &[StepId], paint: Paint) -> String {
+    let order = plan.order().unwrap_or_default();
+    let numbers: BTreeMap<&StepId, usize> = order.into_iter().zip(1..).collect();
+    let head = paint.removed("Not applied:");
+    let mut text = format!(
+        "\n{head} --allow does not cover {}, and nothing was changed.\n",
+        count(steps.len(), "step")
+    );
+    for id in steps.iter().take(STEPS_SHOWN) {
+        let kinds = allowing_kinds(plan, id).iter().map(|it| it.join(",")).collect::<Vec<String>>();
+        let needs = if kinds.is_empty() {
+            "always needs a person".to_owned()
+        } else {
+            format!("needs {}", kinds.join(" or "))
+        };
+        let line = format!("{}. {} ({needs})", numbers.get(id).unwrap_or(&0), plan.steps[id].title);
+        let _ = writeln!(text, "{}", wrap(&line, "  ! ", "    "));
+    }
+    if steps.len() > STEPS_SHOWN {
+        let _ = writeln!(text, "  ! and {} more", steps.len() - STEPS_SHOWN);
+    }
+    text + &wrap("To review and approve the plan, run the command without --allow.", "", "") + "\n"
+}
+
+/// Returns the alternative lists of kinds that allow a step.
+pub(super) fn allowing_kinds(plan: &Plan, id: &StepId) -> Vec<Vec<&'static str>> {
+    let effects = required_effects(plan, &plan.steps[id])
+        .map(|it| it.into_iter().map(StepKind::as_str).collect());
+    plan.repair_of(id).map(|it| vec![it.as_str()]).into_iter().chain(effects).collect()
+}
+
+pub fn not_recorded(why: &str) -> String {
+    wrap(&format!("This run is not in the history: {why}"), "Note: ", "      ")
+}
+
+pub fn postponed(postponement: &Postponement, paint: Paint) -> String {
+    format!(
+        "\n{} nothing was changed.\n{}\n",
+        paint.removed("Not applied:"),
+        wrap(&postponement.why, "", "")
+    )
 }
 
 /// Describes the holder of a stack's lock, in two lines.
@@ -140,7 +190,7 @@ pub fn halted(plan: &Plan, outcome: &ApplyOutcome, paint: Paint) -> String {
         ),
         (false, false) => format!("\n{} nothing was changed.\n", paint.removed("Not applied:")),
     };
-    for reason in reasons(plan, outcome) {
+    for reason in outcome.reasons(plan) {
         let _ = writeln!(text, "{}", wrap(&reason, "  ! ", "    "));
     }
     let command = plan.command();
@@ -153,6 +203,10 @@ pub fn halted(plan: &Plan, outcome: &ApplyOutcome, paint: Paint) -> String {
                 .to_owned()
         }
         _ if plan.is_backup_command() => format!("Resolve the cause, and then run `{command}` again."),
+        _ if outcome.is_only_postponed() => {
+            format!("The apply stopped at a safe point. To finish, run `{command}` with the same `--window` when the window \
+                 opens again. Unattended runs do that for you if they allow `finish-approved`.")
+        }
         (false, true) => "Create a new plan and apply it.".to_owned(),
         (false, false) => format!("Run `{command}` again to create a new plan."),
         (true, _) => format!(
@@ -162,25 +216,6 @@ pub fn halted(plan: &Plan, outcome: &ApplyOutcome, paint: Paint) -> String {
     };
     let _ = writeln!(text, "{}", wrap(&next_step, "", ""));
     text
-}
-
-pub fn reasons(plan: &Plan, outcome: &ApplyOutcome) -> Vec<String> {
-    let steps = outcome.failed.iter().map(|(id, end)| {
-        let title = plan.steps.get(id).map_or(id.0.as_str(), |step| &step.title);
-        let (how, why) = end.describe();
-        format!("{title}: {}: {why}", super::events::end_label(how))
-    });
-    let id_mismatch =
-        outcome.cluster_id_mismatch.as_ref().map(|why| format!("different database: {why}"));
-    let unsaved =
-        |end: &StepOutcome| format!("the stack's state could not be saved: {}", end.describe().1);
-    let lock = outcome.lock_error.as_ref().map(|not_held| match not_held {
-        LockError::Taken(lock) => format!("the stack is locked by {}", lock.holder),
-        LockError::Failed(why) => why.clone(),
-    });
-    let others =
-        [outcome.stale.clone(), id_mismatch, outcome.inventory_error.as_ref().map(unsaved), lock];
-    steps.chain(others.into_iter().flatten()).map(|line| escape_untrusted(&line)).collect()
 }
 
 /// Returns whether a run that ended early may have changed anything.

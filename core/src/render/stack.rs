@@ -1,6 +1,7 @@
 //! Formats every setting of a stack as text, with defaults filled in.
 
 pub mod import;
+mod unattended;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -47,6 +48,7 @@ pub fn text(stack: &Stack) -> String {
         page.line(0, &heading(stack, cluster));
         write_cluster(stack, cluster, &mut page);
     }
+    unattended::write(stack, &mut page);
     page.0
 }
 
@@ -250,7 +252,8 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
 
 fn describe_pool(stack: &Stack, cluster: &Cluster, pool: &Pool, workload: &Workload) -> String {
     let volumes = pool.storage().map(|(content, storage)| {
-        let Storage { tier, size } = storage;
+        let Storage { tier, size, max_size } = storage;
+        let size = max_size.map_or_else(|| size.to_string(), |max| format!("{size} (up to {max})"));
         let current_address = stack.tier_address(tier);
         let tier = current_address.name();
         match content {

@@ -1,6 +1,8 @@
 //! Formats `status`: each member's state in Kubernetes and in the database, side by side.
 
+pub mod history;
 pub mod tolerance;
+pub mod unattended;
 
 use std::collections::BTreeSet;
 
@@ -25,7 +27,7 @@ use crate::names;
 use crate::observed::shutdown::Shutdown;
 use crate::observed::{self, DatabaseView, LiveObject, Observed};
 use crate::plan::colocation;
-use crate::plan::leaders::LeaderCounts;
+use crate::plan::region_impact::leaders::LeaderCounts;
 use crate::stack::Stack;
 use crate::wording::{capitalized, count};
 

@@ -204,6 +204,9 @@ impl Stack {
     #[must_use]
     pub fn with_original_names(&self, renames: &RenameMap) -> Self {
         let mut original = self.clone();
+        if let Some(unattended) = &mut original.unattended {
+            unattended.original = Some(self.to_stored());
+        }
         original.renames = renames.clone();
         if renames.is_empty() {
             return original;

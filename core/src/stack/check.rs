@@ -17,6 +17,7 @@ mod pod_patch;
 mod passwords;
 mod settings;
 mod tls;
+mod unattended;
 mod users;
 mod volumes;
 
@@ -73,6 +74,7 @@ fn check_all(stack: &Stack, findings: &mut ErrorLog) {
     metrics::check(stack, findings);
     passwords::check(stack, findings);
     backups::check(stack, findings);
+    unattended::check(stack, findings);
     modules::check(stack, findings);
     moved::check(stack, findings);
     moved_modules::check(stack, findings);

@@ -18,6 +18,7 @@ mod schema;
 pub(super) mod storage;
 pub(super) mod tls;
 mod topics;
+pub(super) mod unattended;
 
 pub use aliases::{ALIASES, find_by_alias};
 pub use key::{Key, ValueType};
@@ -156,6 +157,7 @@ pub fn stack() -> Vec<Key> {
         storage::STORAGE,
         cluster::CLUSTER,
         backup::BACKUP,
+        unattended::UNATTENDED,
         MOVED,
     ]
 }

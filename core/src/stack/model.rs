@@ -6,9 +6,15 @@ pub(super) mod inherited;
 
 pub(super) mod network;
 
+mod requested;
+
 mod tls;
 
 pub(super) mod pod_patch;
+
+pub(super) mod schedule;
+
+pub(super) mod unattended;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +25,7 @@ use db_engine::cluster::{
 use db_engine::drivers::driver;
 use db_engine::engine::{Exporter, Unsupported};
 use db_engine::secret::{SecretKey, looks_secret};
+use serde::{Deserialize, Serialize};
 
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::names::{self, NameIndex, ResourceNames};
@@ -26,10 +33,11 @@ use crate::stack::addresses::RenameMap;
 use crate::stack::moves::{ModuleMove, ResourceMove};
 use crate::stack::quantity::Quantity;
 
+pub use requested::{Maintenance, RequestedOperation};
 pub use tls::TlsSource;
 
 /// The clusters and storage tiers of one TOML file, managed as a unit.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Stack {
     /// The stack's name, which marks every object that the stack owns.
     pub name: String,
@@ -45,10 +53,12 @@ pub struct Stack {
     pub helper_pod: PodIdentity,
     /// The mirror that replaces the registry of every image: a host, with an optional port and path.
     pub registry: Option<String>,
+    #[serde(skip)]
     pub target: Target,
     pub storage: BTreeMap<String, Tier>,
     pub clusters: BTreeMap<String, Cluster>,
     pub backups: BTreeMap<String, backup::BackupSpec>,
+    pub unattended: Option<unattended::Unattended>,
     pub moved: Vec<ResourceMove>,
     pub moved_modules: Vec<ModuleMove>,
     pub inputs: InputNames,
@@ -60,104 +70,16 @@ pub struct Stack {
     /// state.
     pub names: NameIndex,
     /// The restart, repair or replacement, if any, that the command line requests on top of the stack file.
+    #[serde(skip)]
     pub requested: RequestedOperation,
 }
 
 /// The names of the inputs that a stack declares.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InputNames {
     /// The inputs that a flag, a file or an environment variable sets.
     pub set: BTreeSet<String>,
     pub defaulted: BTreeSet<String>,
-}
-
-/// An operation that is requested on the command line rather than declared in the stack file.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum RequestedOperation {
-    #[default]
-    Nothing,
-    Restart {
-        /// The tsinfra command that requested the restart, with `STACK` in place of the file name: `restart STACK cluster.db`.
-        command: String,
-        /// The UIDs of the pods to restart.
-        pods: BTreeSet<String>,
-    },
-    Repair {
-        /// The tsinfra command that requested the repair, with `STACK` in place of the file name.
-        command: String,
-        /// The pods to repair, in addition to the pods that are recorded as having stopped uncleanly.
-        members: BTreeSet<String>,
-    },
-    /// `tsinfra replace`, with the pod of the failed member.
-    Replace(ObjectKey),
-    /// Finishes a pod replacement that found replication stalled in its last step. Clears the stall and labels the new PVCs.
-    FinishReplacement,
-    Maintenance {
-        /// The tsinfra command that requested the task, with `STACK` in place of the file name.
-        command: String,
-        task: Maintenance,
-    },
-    Backup {
-        /// The tsinfra command that made the request, with `STACK` in place of the file name.
-        command: String,
-        request: backup::BackupRequest,
-    },
-    /// Marks the temporary stack of a drill, whose `destroy` deletes all data. Holds the command that started the drill.
-    Drill(String),
-    /// `tsinfra eject`, with its command line. The plan releases every object, although the stack declares it.
-    Eject(String),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Maintenance {
-    /// `tsinfra stop`, with the current names of the clusters.
-    Stop(BTreeSet<String>),
-    /// `tsinfra start`, with the current names of the clusters.
-    Start(BTreeSet<String>),
-    /// `tsinfra vacate`, with the name of the Node.
-    Vacate(String),
-}
-
-impl RequestedOperation {
-    /// Returns the command line of a requested operation. A replacement's command is derived from its plan instead.
-    pub fn command(&self) -> Option<&str> {
-        match self {
-            Self::Restart { command, .. } | Self::Repair { command, .. } => Some(command),
-            Self::Maintenance { command, .. }
-            | Self::Backup { command, .. }
-            | Self::Eject(command) => Some(command),
-            Self::Nothing | Self::Replace(_) | Self::FinishReplacement | Self::Drill(_) => None,
-        }
-    }
-
-    /// Returns the command line that plans the operation again. Unlike [`Self::command`], it includes a drill, whose plans are
-    /// ordinary applies.
-    pub fn rerun_command(&self) -> Option<&str> {
-        if let Self::Drill(command) = self { Some(command) } else { self.command() }
-    }
-
-    pub fn vacated_node(&self) -> Option<&str> {
-        match self {
-            Self::Maintenance { task: Maintenance::Vacate(node), .. } => Some(node),
-            _ => None,
-        }
-    }
-
-    /// Returns whether a restart is requested for the pod with this UID.
-    pub fn restarts(&self, uid: &str) -> bool {
-        matches!(self, Self::Restart { pods, .. } if pods.contains(uid))
-    }
-
-    /// Returns whether the plan contains only the requested operation, and ignores other differences from the stack.
-    pub fn ignores_changes(&self) -> bool {
-        matches!(
-            self,
-            Self::Repair { .. }
-                | Self::FinishReplacement
-                | Self::Maintenance { .. }
-                | Self::Backup { .. }
-        )
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -173,8 +95,14 @@ pub enum Target {
     },
 }
 
+impl Default for Target {
+    fn default() -> Self {
+        Self::Kubernetes { kubeconfig: None, context: None }
+    }
+}
+
 /// A storage tier: a source of volumes for the PVCs of pools.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Tier {
     pub name: String,
     pub reclaim: Reclaim,
@@ -186,7 +114,7 @@ pub struct Tier {
 }
 
 /// The policy for reusing a released local volume when a member needs a volume.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Recycle {
     /// An operator must wipe the directory and delete the volume.
     Manual,
@@ -195,7 +123,7 @@ pub enum Recycle {
 }
 
 /// The task of the Job that prepares a node's directory before its volume is created.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PrepareMode {
     /// Creates the directory if it is missing, and requires it to be empty.
     Create,
@@ -220,13 +148,13 @@ impl Tier {
 }
 
 /// The reclaim policy: the fate of a volume after its PVC is deleted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reclaim {
     Retain,
     Delete,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TierKind {
     /// Static local PersistentVolumes, one per declared directory.
     Local(Vec<LocalVolume>),
@@ -250,7 +178,7 @@ pub enum TierKind {
     CsiClass { class: String },
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeBindingMode {
     /// Provisions the volume after its pod is scheduled, in that pod's location.
     WaitForFirstConsumer,
@@ -260,7 +188,7 @@ pub enum VolumeBindingMode {
 }
 
 /// A local volume: one directory on one node.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LocalVolume {
     /// The node's `kubernetes.io/hostname`.
     pub node: String,
@@ -269,7 +197,7 @@ pub struct LocalVolume {
     pub capacity: Quantity,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Cluster {
     pub name: String,
     pub engine: EngineKind,
@@ -322,7 +250,7 @@ pub struct Cluster {
 }
 
 /// A kind of failure domain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Spread {
     Node,
     Zone,
@@ -339,7 +267,7 @@ impl Spread {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
     /// The repository without a tag, or `None` for the vendor's repository.
     pub repository: Option<String>,
@@ -350,7 +278,7 @@ pub struct Image {
     pub pull_secrets: Vec<String>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodIdentity {
     /// The user, or `None` for the image's default user.
     pub user: Option<RunAsUser>,
@@ -360,7 +288,7 @@ pub struct PodIdentity {
     pub service_account: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RunAsUser {
     Id(i64),
     /// No `runAsUser` is set, so the platform assigns the user ID, as OpenShift does from the namespace's ID range.
@@ -379,7 +307,7 @@ impl PodIdentity {
 }
 
 /// The user's options for pods. A pool's options are merged over its cluster's.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodOptions {
     pub node_selector: BTreeMap<String, String>,
     pub tolerations: Vec<Toleration>,
@@ -394,7 +322,7 @@ pub struct PodOptions {
     pub patch: pod_patch::PodPatch,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Toleration {
     /// The taint key, or `None` to match all keys.
     pub key: Option<String>,
@@ -408,7 +336,7 @@ pub struct Toleration {
 }
 
 /// A group of identical members, deployed as one StatefulSet.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Pool {
     pub name: String,
     pub role: Role,
@@ -431,7 +359,7 @@ pub struct Pool {
     /// The pod options, merged with the cluster's.
     pub pod: PodOptions,
     /// Which of `nodes`, `cpu` and `memory` the user did not set, so that a built-in default or an input's default applies.
-    pub defaulted: BTreeSet<&'static str>,
+    pub defaulted: BTreeSet<String>,
     pub grace_seconds: i64,
     /// The timeout for one member to become ready, in seconds.
     pub ready_within_seconds: u64,
@@ -439,7 +367,7 @@ pub struct Pool {
 }
 
 /// The requests and limits of a member that differ from the short form of `resources`, in which requests equal limits.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceBounds {
     pub cpu_request: Option<Quantity>,
     pub memory_request: Option<Quantity>,
@@ -448,14 +376,16 @@ pub struct ResourceBounds {
 }
 
 /// The storage tier and size of a volume that each pod in a pool gets.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Storage {
     pub tier: String,
     /// The size that each PVC requests.
     pub size: Quantity,
+    /// The size up to which unattended runs expand a PVC that is filling up.
+    pub max_size: Option<Quantity>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expose {
     pub kind: ExposeKind,
     /// The protocols of the client Service, in the stack's order. Empty for the engine's default ports.
@@ -464,7 +394,7 @@ pub struct Expose {
     pub annotations: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExposeKind {
     #[default]
     ClusterIp,

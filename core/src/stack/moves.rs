@@ -13,7 +13,7 @@ pub struct ResourceMove {
 }
 
 /// A `[[moved]]` entry that renames a module, with all its `for_each` instances and everything that they declare.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModuleMove {
     /// The position among all `[[moved]]` entries.
     pub index: usize,

@@ -18,6 +18,7 @@ mod hints;
 mod storage;
 mod tls;
 mod timezone;
+mod unattended;
 pub(super) mod parse_errors;
 
 use std::borrow::Cow;
@@ -70,6 +71,7 @@ pub(super) fn read<'t>(entries: &'t DeTable<'t>, findings: &mut ErrorLog) -> Sta
             stack.clusters.insert(name, read);
         }
     }
+    stack.unattended = root.get("unattended", findings).map(|it| unattended::read(&it, findings));
     if let Some(entries) = root.get("moved", findings) {
         (stack.moved, stack.moved_modules) = moved::read(&entries, findings);
     }
@@ -90,6 +92,7 @@ fn read_header(root: &TomlTable<'_>, findings: &mut ErrorLog) -> Stack {
         storage: Default::default(),
         clusters: Default::default(),
         backups: Default::default(),
+        unattended: None,
         moved: Vec::new(),
         moved_modules: Vec::new(),
         inputs: Default::default(),
@@ -157,12 +160,11 @@ fn read_header(root: &TomlTable<'_>, findings: &mut ErrorLog) -> Stack {
 }
 
 fn read_target(root: &TomlTable<'_>, findings: &mut ErrorLog) -> Target {
-    let default_target = Target::Kubernetes { kubeconfig: None, context: None };
     let table = root.get("target", findings);
     let Some(table) =
         table.and_then(|table| TomlTable::from_value(&table, &language::TARGET, findings))
     else {
-        return default_target;
+        return Target::default();
     };
     let sandbox = table.get("sandbox", findings);
     let place = sandbox.as_ref().map(|sandbox| sandbox.span());

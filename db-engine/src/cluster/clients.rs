@@ -1,7 +1,9 @@
 //! The protocols that clients use to reach a cluster.
 
+use serde::{Deserialize, Serialize};
+
 /// A protocol that `expose.ports` can select.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClientProtocol {
     /// The protocol of the database's own drivers and shell.
     Native,

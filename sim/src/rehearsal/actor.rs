@@ -88,7 +88,7 @@ pub(super) fn may_delete(trial: &Trial<'_>, consents: &[String]) -> bool {
 }
 
 /// A plan and the outcome of applying it. The outcome is `None` if the plan was refused or empty.
-pub(super) type RunResult = Result<(Arc<Plan>, Option<ApplyOutcome>), PlanError>;
+pub(super) type ActorResult = Result<(Arc<Plan>, Option<ApplyOutcome>), PlanError>;
 
 pub(super) async fn plan_and_apply(
     world: &FaultyWorld<'_>,
@@ -96,7 +96,7 @@ pub(super) async fn plan_and_apply(
     holder: &str,
     consents: &[String],
     executor: &impl Executor,
-) -> RunResult {
+) -> ActorResult {
     let Trial { stack, purpose, .. } = *trial;
     let request = PlanRequest { stack, digest: "of-a-trial", purpose, consents };
     let plan = Arc::new(survey::plan(world, &request).await?);

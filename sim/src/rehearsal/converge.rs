@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::actor::{
-    DELIVERY_PAUSE, Executor, RunResult, Trial, execute_plan, may_delete, plan_and_apply,
+    ActorResult, DELIVERY_PAUSE, Executor, Trial, execute_plan, may_delete, plan_and_apply,
 };
 use super::faults::faulty::FaultyWorld;
 use super::fix::Fix;
@@ -15,7 +15,6 @@ use super::trial_report::RERUNS_MAX;
 use tsinfra_core::apply::StepOutcome;
 use tsinfra_core::plan::selection::Selection;
 use tsinfra_core::plan::{Plan, PlanPurpose, Refusal};
-use tsinfra_core::render::outcome;
 use tsinfra_core::stack::Stack;
 use tsinfra_core::survey::{self, PlanRequest};
 
@@ -58,13 +57,13 @@ pub(super) async fn converge(
 }
 
 /// Why a run did not converge. `end` is `None` if the run was killed.
-fn describe_end(end: Option<&RunResult>) -> String {
+fn describe_end(end: Option<&ActorResult>) -> String {
     match end {
         Some(Ok((plan, None))) => describe_refusals(plan),
         Some(Ok((plan, Some(outcome)))) if outcome.is_complete(plan) => {
             "every run finds more changes to apply".to_owned()
         }
-        Some(Ok((plan, Some(outcome)))) => outcome::reasons(plan, outcome).join("; "),
+        Some(Ok((plan, Some(outcome)))) => outcome.reasons(plan).join("; "),
         Some(Err(why)) => why.to_string(),
         None => "the run does not terminate".to_owned(),
     }
@@ -137,7 +136,7 @@ async fn apply(
     };
     let (plan, end) = world.run_until_killed(run).await.flatten()?;
     if let Some(end) = end.filter(|it| !it.is_complete(&plan)) {
-        scene.log(&format!("{name}: {}", outcome::reasons(&plan, &end).join("; ")));
+        scene.log(&format!("{name}: {}", end.reasons(&plan).join("; ")));
     }
     Some(plan).filter(|plan| !plan.refusals.is_empty())
 }

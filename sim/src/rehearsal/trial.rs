@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join;
 
-use super::actor::{DELIVERY_PAUSE, RunResult, execute_plan, may_delete, plan_and_apply};
+use super::actor::{ActorResult, DELIVERY_PAUSE, execute_plan, may_delete, plan_and_apply};
 use super::converge::converge;
 use super::faults::fault::Fault;
 use super::faults::faulty::FaultyWorld;
@@ -14,7 +14,6 @@ use super::recording::Recording;
 use super::trial_context::TrialContext;
 use crate::sandbox::SimCluster;
 use tsinfra_core::k8s::object::{Kind, LABEL_STACK};
-use tsinfra_core::render::outcome;
 use tsinfra_core::stack::Stack;
 use tsinfra_core::world::World as _;
 
@@ -119,7 +118,7 @@ async fn faulty_run(context: &TrialContext, trial: &Trial<'_>, executor: &impl E
         && trial.faults.is_empty()
     {
         if let Some(outcome) = outcome.filter(|outcome| !outcome.is_complete(&plan)) {
-            let why = outcome::reasons(&plan, &outcome).join("; ");
+            let why = outcome.reasons(&plan).join("; ");
             context
                 .monitor
                 .borrow_mut()
@@ -137,7 +136,7 @@ async fn apply_first(
     world: &FaultyWorld<'_>,
     trial: &Trial<'_>,
     executor: &impl Executor,
-) -> RunResult {
+) -> ActorResult {
     match trial.recording.and_then(|way| way.plan.as_ref()) {
         Some(plan) => Ok(execute_plan(world, plan.clone(), "anna", executor).await),
         None => plan_and_apply(world, trial, "anna", trial.consents, executor).await,

@@ -58,6 +58,9 @@ pub struct SimCluster {
     pub faults: InjectedFaults,
     #[serde(default, skip_serializing_if = "SimBackups::is_unused")]
     pub backups: CopyOnWrite<SimBackups>,
+    /// The space in use on each PVC. Only tests set it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub used_bytes: BTreeMap<ObjectKey, u64>,
     /// A cache that records which simulated controllers have no work, so that a simulation step can skip them.
     #[serde(skip)]
     pub(super) idle_tracker: IdleTracker,
@@ -115,6 +118,7 @@ impl SimCluster {
             directories: CopyOnWrite::default(),
             faults: InjectedFaults::default(),
             backups: CopyOnWrite::default(),
+            used_bytes: BTreeMap::new(),
             idle_tracker: IdleTracker::default(),
         }
     }

@@ -23,6 +23,14 @@ impl SimCluster {
         self.kill_pod(pod);
     }
 
+    /// Makes a member's process stop responding while its container keeps running. Only a restart ends the fault.
+    pub fn hang(&mut self, pod: &ObjectKey) {
+        let Some(live) = self.get_shared(pod).filter(|it| it.is_ready()) else { return };
+        databases::notify_killed(self, pod, &live.value);
+        databases::notify_exited(self, pod, &live.value);
+        nodes::fail_readiness(self, pod);
+    }
+
     /// Makes a node unreachable for `duration`, and stops its pods.
     pub fn fail_node(&mut self, node: &str, duration: Duration) {
         let until = self.end_time_ms(duration);

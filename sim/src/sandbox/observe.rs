@@ -10,7 +10,9 @@ use super::{databases, replication};
 use tsinfra_core::inventory::Inventory;
 use tsinfra_core::k8s::object::{Kind, ObjectKey};
 use tsinfra_core::observed::certificates;
+use tsinfra_core::observed::usage::VolumeUsage;
 use tsinfra_core::observed::{LiveObject, Observed, ReadScope, WarningEvent};
+use tsinfra_core::plan::actions::expansion::bytes;
 use tsinfra_core::world::ReadError;
 
 pub(super) fn observe(
@@ -65,6 +67,15 @@ pub(super) fn observe(
     }
     for (database, pods) in &scope.metrics {
         observed.metrics.extend(replication::metrics(cluster, database, pods));
+    }
+    for claim in scope.mounts.keys() {
+        let capacity =
+            cluster.objects.get(claim).and_then(|it| it.as_claim().capacity()).map_or(0, bytes);
+        let used_bytes = cluster.used_bytes.get(claim).map_or(0, |it| capacity.min(*it));
+        observed.usage.insert(
+            claim.clone(),
+            Ok(VolumeUsage { used_bytes, free_bytes: capacity - used_bytes }),
+        );
     }
     if let Some((namespace, stack)) = &scope.inventory {
         let key = Inventory::key(namespace, stack);

@@ -13,11 +13,14 @@ use crate::cli::options::{
 };
 use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
-use crate::cli::worlds;
+use crate::cli::{planning, worlds};
+use crate::plan::policy::{Policy, StepKind};
 use crate::plan::{Plan, PlanPurpose};
-use crate::reconcile::{ReconcileOperation, SavedApplyError};
+use crate::reconcile::{ReconcileOperation, RunLimits, SavedApplyError, journal};
 use crate::render;
+use crate::stack::{MaintenanceWindow, Repair};
 use crate::world::World;
+use crate::world::records::StackRecords;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -29,6 +32,12 @@ Examples:
 
   # Apply only one cluster and its dependencies
   tsinfra apply stack.toml --target cluster.events
+
+  # Apply without a prompt, but only if the plan restarts, moves and deletes nothing
+  tsinfra apply stack.toml --allow creates,updates
+
+  # Start restarts and data moves only if they can finish by 06:00
+  tsinfra apply stack.toml --window '22:00-06:00 Europe/Berlin'
 
   # Update only the stack's state
   tsinfra apply stack.toml --refresh-only
@@ -49,13 +58,21 @@ pub(crate) struct ApplyOptions {
     /// Skip the confirmation prompt
     #[arg(long)]
     pub(crate) auto_approve: bool,
+    /// Apply without a prompt if every step is of these kinds. Otherwise, change nothing and exit with code 2.
+    /// `tsinfra explain allow` lists the kinds
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
+    pub(crate) allow: Vec<StepKind>,
+    /// Start a restart or a data move only if it is expected to finish in this window: "[DAYS] FROM-TO ZONE", or
+    /// `stack` for the stack's `unattended.window`
+    #[arg(long, value_name = "WINDOW", value_parser = window)]
+    pub(crate) window: Option<WindowChoice>,
     /// Only update the stack's state to match the live objects
     #[arg(long, conflicts_with_all = ["addresses", "targets", "excludes"])]
     pub(crate) refresh_only: bool,
     /// Show all fields of new objects
     #[arg(long)]
     pub(crate) full: bool,
-    /// Print events as JSON, one per line (requires --auto-approve or a saved plan)
+    /// Print events as JSON, one per line (requires --auto-approve, --allow or a saved plan)
     #[arg(long)]
     pub(crate) json: bool,
     #[command(flatten)]
@@ -66,6 +83,20 @@ pub(crate) struct ApplyOptions {
     pub(crate) selection: SelectionOptions,
 }
 
+#[derive(Clone, Debug)]
+pub(crate) enum WindowChoice {
+    FromStack,
+    Given(MaintenanceWindow),
+}
+
+fn window(text: &str) -> Result<WindowChoice, String> {
+    if text == "stack" {
+        Ok(WindowChoice::FromStack)
+    } else {
+        text.parse().map(WindowChoice::Given)
+    }
+}
+
 /// Applies a stack file or a saved plan.
 pub(crate) fn run(
     options: &ApplyOptions,
@@ -73,11 +104,51 @@ pub(crate) fn run(
     screen: &Screen,
 ) -> Result<Exit, CommandError> {
     let ApplyOptions { auto_approve, full, json, lock, .. } = *options;
-    let terminal = Terminal { options: &RunOptions { auto_approve, json, lock }, full, screen };
-    match source::read_stack_or_plan(&options.file, target)? {
+    let input = source::read_stack_or_plan(&options.file, target)?;
+    let limits = &limits(options, &input, screen)?;
+    let run = RunOptions { auto_approve: auto_approve || limits.policy.is_some(), json, lock };
+    let terminal = Terminal { options: &run, full, limits, screen };
+    match input {
         StackOrPlan::Stack(source) => apply_stack(options, &source, terminal),
         StackOrPlan::Plan(plan) => apply_saved_plan(options, target, &plan, terminal),
     }
+}
+
+/// Converts `--allow` and `--window`.
+fn limits(
+    options: &ApplyOptions,
+    input: &StackOrPlan,
+    screen: &Screen,
+) -> Result<RunLimits, CommandError> {
+    let source = if let StackOrPlan::Stack(source) = input { Some(&**source) } else { None };
+    let window = options.window.clone().map(|choice| match choice {
+        WindowChoice::Given(window) => Ok(window),
+        WindowChoice::FromStack => {
+            source.and_then(|it| it.stack.unattended.as_ref()?.window.clone()).ok_or_else(|| {
+                CommandError::new(
+                    match source {
+                        Some(_) => "`--window stack` requires `unattended.window` in the stack",
+                        None => "`--window stack` does not work with a saved plan",
+                    },
+                    "give the window itself, such as --window \"sat 02:00-06:00 Asia/Shanghai\"",
+                )
+            })
+        }
+    });
+    let mut policy =
+        Policy { allow: options.allow.iter().copied().collect(), unfinished: Vec::new() };
+    if let Some(StackSource { stack, digest, .. }) =
+        source.filter(|_| policy.allow.contains(&StepKind::Repair(Repair::FinishApproved)))
+    {
+        let world = worlds::for_stack(stack, worlds::AccessMode::ReadOnly, screen)?;
+        let records =
+            StackRecords { world: &world, namespace: &stack.namespace, stack: &stack.name };
+        let read =
+            planning::runtime()?.block_on(journal::unfinished_plans(records, (stack, digest)));
+        policy.unfinished = read.map_err(CommandError::without_help)?;
+    }
+    let policy = Some(policy).filter(|it| !it.allow.is_empty());
+    Ok(RunLimits { policy, window: window.transpose()?, ..RunLimits::default() })
 }
 
 fn apply_stack(

@@ -125,17 +125,6 @@ fn names(backups: &[&BackupSpec]) -> Vec<String> {
     backups.iter().map(|it| it.name.clone()).collect()
 }
 
-/// Returns the refusals or the failed steps that an event reports.
-fn problems(event: &ReconcileEvent<'_>) -> Vec<String> {
-    match event {
-        ReconcileEvent::Planned(plan) => {
-            plan.refusals.iter().map(|it| format!("{}; {}", it.reason, it.help)).collect()
-        }
-        ReconcileEvent::Applied { plan, outcome, .. } => render::outcome::reasons(plan, outcome),
-        _ => Vec::new(),
-    }
-}
-
 pub(crate) fn backup(
     options: &BackupOptions,
     target: &TargetOptions,
@@ -169,7 +158,7 @@ pub(crate) fn list(
         &[],
         ReconcileOperation::Backup(&request, "backups STACK"),
     );
-    let on_event = |event: ReconcileEvent<'_>| causes.borrow_mut().extend(problems(&event));
+    let on_event = |event: ReconcileEvent<'_>| causes.borrow_mut().extend(event.problems());
     let run = RunOptions {
         auto_approve: true,
         json: options.json,
@@ -249,7 +238,7 @@ pub(crate) fn drill(
         let causes = RefCell::new(Vec::new());
         let end = terminal.drive(&world, async |reconciler| {
             let on_event = |event: ReconcileEvent<'_>| {
-                causes.borrow_mut().extend(problems(&event));
+                causes.borrow_mut().extend(event.problems());
                 (reconciler.on_event)(event);
             };
             Reconciler { on_event: &on_event, ..reconciler }

@@ -4,6 +4,7 @@ use clap::Args;
 
 use crate::advice::tolerance::deployment::Deployment;
 use crate::advice::tolerance::outage::AssumedOutage;
+use crate::advice::unattended::UnattendedStatus;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source;
 use crate::cli::options::{StackArgument, TargetOptions};
@@ -68,6 +69,7 @@ pub(crate) fn run(
         scope.events_in = Some(stack.namespace.clone());
         scope.nodes = !scope.lists.iter().any(|list| list.kind == Kind::Node);
         scope.gets.push(StackLock::key(&stack.namespace, &stack.name));
+        scope.gets.extend(advice::unattended::keys(stack));
     };
     let request =
         PlanRequest { stack, digest: &source.digest, purpose: PlanPurpose::Apply, consents: &[] };
@@ -92,9 +94,17 @@ pub(crate) fn run(
         advice.explain_refused_replacement(&member, refusal, &source.invocation);
     }
     let StackSurvey { stack, desired, observed, .. } = &survey;
+    let runs = UnattendedStatus::find(&survey, world.now());
+    let runs_error = runs
+        .as_ref()
+        .and_then(|it| Some(format!("Unattended runs have stopped: {}.", it.as_ref().err()?)));
+    let runs = runs.and_then(Result::ok);
+    let next = next.or_else(|| runs.as_ref()?.next(stack, &source.invocation));
     let crowded = spread::report::warnings(stack, desired, observed).into_iter();
-    let crowded: Vec<String> =
-        crowded.map(|it| source.invocation.expand_commands(&it.text)).collect();
+    let crowded: Vec<String> = crowded
+        .map(|it| source.invocation.expand_commands(&it.text))
+        .chain(runs_error.clone())
+        .collect();
     let outage = AssumedOutage::resolve(observed, &options.without)
         .map_err(|unknown| CommandError::new(unknown.to_string(), unknown.help))?;
     let clusters = desired.clusters.iter().filter(|_| !options.without.is_empty());
@@ -108,6 +118,9 @@ pub(crate) fn run(
         if let Some(notes) = document["notes"].as_array_mut() {
             notes.extend(crowded.into_iter().map(Into::into));
         }
+        if let Some(runs) = &runs {
+            document["unattended"] = render::status::unattended::json(runs, &source.invocation);
+        }
         document["next"] = render::status::next_json(next.as_ref());
         for (name, deployment) in &deployments {
             document["clusters"][name]["without"] = tolerance::outage_json(deployment, &outage);
@@ -116,12 +129,15 @@ pub(crate) fn run(
     } else {
         screen.print(&render::status::text(stack, desired, observed));
         screen.print(&render::status::notes(&crowded));
+        runs.iter()
+            .for_each(|it| screen.print(&render::status::unattended::text(it, &source.invocation)));
         for (name, deployment) in &deployments {
             screen.print(&tolerance::outage_text(name, deployment, &outage));
         }
         screen.print(&next.as_ref().map_or_else(String::new, render::status::next));
     }
-    let needs_attention =
-        next.is_some() || deployments.iter().any(|(_, it)| !outage.impact(it).is_safe());
+    let needs_attention = next.is_some()
+        || runs_error.is_some()
+        || deployments.iter().any(|(_, it)| !outage.impact(it).is_safe());
     Ok(if options.detailed_exitcode && needs_attention { Exit::Changes } else { Exit::Success })
 }

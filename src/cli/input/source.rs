@@ -127,7 +127,7 @@ fn parse_stack(
             false => CommandError::Stack(Box::new(errors)),
         }
     })?;
-    override_target(&mut stack, target)?;
+    override_target(&mut stack.namespace, &mut stack.target, target)?;
     let invocation = Invocation {
         file: name,
         connection_args: target_args(target, &stack),
@@ -193,7 +193,12 @@ fn target_args(options: &TargetOptions, stack: &Stack) -> Vec<String> {
     args.chain(inputs.to_args(&secrets)).collect()
 }
 
-fn override_target(stack: &mut Stack, options: &TargetOptions) -> Result<(), CommandError> {
+/// Applies options such as `--namespace` and `--context` to a stack's namespace and target.
+pub(crate) fn override_target(
+    stack_namespace: &mut String,
+    target: &mut Target,
+    options: &TargetOptions,
+) -> Result<(), CommandError> {
     let TargetOptions { sandbox, kubeconfig, context, namespace, inputs: _ } = options;
     if let Some(namespace) = namespace {
         if !stack::is_dns_label(namespace) {
@@ -202,17 +207,17 @@ fn override_target(stack: &mut Stack, options: &TargetOptions) -> Result<(), Com
                 "use at most 63 lower-case letters, digits and dashes",
             ));
         }
-        stack.namespace.clone_from(namespace);
+        stack_namespace.clone_from(namespace);
     }
     if *sandbox {
-        stack.target = Target::Sandbox;
+        *target = Target::Sandbox;
     } else if kubeconfig.is_some() || context.is_some() {
-        let (old_file, old_context) = match &stack.target {
+        let (old_file, old_context) = match &*target {
             Target::Kubernetes { kubeconfig, context } => (kubeconfig.clone(), context.clone()),
             Target::Sandbox => (None, None),
         };
         let file = kubeconfig.as_ref().map(|path| path.display().to_string());
-        stack.target = Target::Kubernetes {
+        *target = Target::Kubernetes {
             kubeconfig: file.or(old_file),
             context: context.clone().or(old_context),
         };

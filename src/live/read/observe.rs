@@ -12,11 +12,11 @@ use crate::inventory::Inventory;
 use crate::k8s::object::{Kind, Labels, ObjectKey, of_kind, with_prefix};
 use crate::live::client::errors::ApiError;
 use crate::live::client::request::{ApiClient, request_attributes};
-use crate::live::database;
 use crate::live::read::diagnostics::DiagnosticsCache;
 use crate::live::read::listing::{list, list_all_pages, list_by_selector, live_object};
 use crate::live::read::reads::{self, ReadRequest};
 use crate::live::read::watch::{Watches, list_query};
+use crate::live::{database, exec};
 use crate::observed::certificates;
 use crate::observed::replication::metrics_port;
 use crate::observed::{ListRequest, LiveObject, Objects, Observed, ReadScope};
@@ -96,6 +96,10 @@ impl Observer {
         });
         observed.supplied_certificates =
             join_all(supplied).await.into_iter().collect::<Result<_, ReadError>>()?;
+        let usage = scope.mounts.iter().map(async |(claim, mount)| {
+            (claim.clone(), with_permit(&self.reads, exec::volume_usage(api, claim, mount)).await)
+        });
+        observed.usage = join_all(usage).await.into_iter().collect();
         if scope.nodes && !api.nodes_forbidden.load(Ordering::Relaxed) {
             observed.objects.extend(all_nodes(api).await);
         }

@@ -100,6 +100,13 @@ fn to_preview(
             let (kind, version) = (object.kind, object.kind.api_version());
             Ok(Preview::Rejected(format!("the API server {NOT_SERVED} {kind} ({version})")))
         }
+        // Unless the user is an administrator, the API server reads the role to check that the user may grant it.
+        _ if error.is_not_found()
+            && draft.uid.is_none()
+            && draft.manifest["roleRef"].is_object() =>
+        {
+            Ok(Preview::Unchecked(format!("the role of the {} does not exist yet", object.kind)))
+        }
         ApiError::Status(failure) if is_uid_mismatch(failure) || failure.code == 404 => {
             let message = format!("{object} was replaced or deleted during planning; plan again");
             Ok(Preview::Stale(message))

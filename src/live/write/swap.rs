@@ -72,13 +72,14 @@ pub(crate) async fn swap(
     )))
 }
 
-/// True if the stored Lease has the `spec` (holder and times) and the annotations (running steps) that were sent.
+/// True if the stored object has what was sent: a Lease's `spec` and annotations, or a ConfigMap's `data`.
 fn matches_sent(found: &Value, sent: &Value) -> bool {
     let annotations = |value: &Value| match &value["metadata"]["annotations"] {
         Value::Object(map) if map.is_empty() => Value::Null,
         annotations => annotations.clone(),
     };
-    found["spec"] == sent["spec"] && annotations(found) == annotations(sent)
+    ["spec", "data"].iter().all(|part| found[part] == sent[part])
+        && annotations(found) == annotations(sent)
 }
 
 fn replace(object: &ObjectKey, manifest: &Value, version: &ObjectVersion) -> ApiRequest {
@@ -143,6 +144,13 @@ mod tests {
             replace(&key, &lease("ben", "two", "1"), &version("7")).body.expect("a body");
         assert_eq!(body["metadata"]["uid"], "u");
         assert_eq!(body["metadata"]["resourceVersion"], "7");
+    }
+
+    #[test]
+    fn config_map_of_another_writer_is_not_the_one_sent() {
+        let config_map = |text: &str| serde_json::json!({ "data": { "history.json": text } });
+        assert!(matches_sent(&config_map("one"), &config_map("one")));
+        assert!(!matches_sent(&config_map("two"), &config_map("one")));
     }
 
     /// After a lost response, all fields of the Lease are compared, because the holder alone could match an earlier write.

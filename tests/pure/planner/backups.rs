@@ -14,7 +14,7 @@ use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::Action;
 use tsinfra::reconcile::drill::DrillRequest;
 use tsinfra::reconcile::{
-    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler,
+    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
 };
 use tsinfra::sandbox::{Load, SimCluster};
 use tsinfra::stack::{BackupRequest, RequestedOperation};
@@ -60,14 +60,14 @@ fn back_up(world: &Sandbox, stack: &Stack) -> String {
 #[track_caller]
 fn complete(world: &Sandbox, plan: &Plan) {
     let outcome = run(world, plan);
-    assert!(outcome.is_complete(plan), "{:#?}", render::outcome::reasons(plan, &outcome));
+    assert!(outcome.is_complete(plan), "{:#?}", outcome.reasons(plan));
 }
 
 /// Runs a plan that must fail, and returns the reasons.
 fn failure(world: &Sandbox, plan: &Plan) -> String {
     let outcome = run(world, plan);
     assert!(!outcome.is_complete(plan));
-    render::outcome::reasons(plan, &outcome).join("; ")
+    outcome.reasons(plan).join("; ")
 }
 
 /// Lists the backups in the repository itself.
@@ -104,6 +104,7 @@ fn drill(world: &Sandbox, stack: &Stack, with_plan: bool) -> (ReconcileEnd, Vec<
         holder: "the test",
         lock_timeout,
         stop,
+        limits: RunLimits::NONE,
         approve: &|_| true,
         on_event: &on_event,
     };
@@ -133,7 +134,7 @@ fn disturb_upload(world: &Sandbox, stack: &Stack, change: impl FnOnce(&mut SimCl
         }
         false
     });
-    render::outcome::reasons(&plan, &outcome).join("; ")
+    outcome.reasons(&plan).join("; ")
 }
 
 #[test]

@@ -84,6 +84,7 @@ pub(super) fn apply_approved_with(
         approved,
         lock_request: &ben,
         stop: &stop,
+        supervisor: &(),
     };
     let on_event = |plan: &Plan, event: &StepEvent| {
         lines.borrow_mut().push(render::events::line(plan, event, render::paint::Paint::default()));

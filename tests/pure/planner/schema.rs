@@ -6,10 +6,13 @@ use std::path::Path;
 
 use db_engine::workload::MEMBER_CONTAINERS;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::{ConfigMap, Namespace, PersistentVolume, Pod, Secret, Service};
+use k8s_openapi::api::core::v1::{
+    ConfigMap, Namespace, PersistentVolume, Pod, Secret, Service, ServiceAccount,
+};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding, Role, RoleBinding};
 use k8s_openapi::api::storage::v1::StorageClass;
 use proptest::prelude::*;
 use serde::Serialize;
@@ -51,6 +54,12 @@ fn round_trip_as_kind(kind: Kind, manifest: &Value) -> serde_json::Result<Value>
         // A custom resource has no type in `k8s_openapi`. `tests/live/network.rs` sends it to an API server.
         Kind::PodMonitor => Ok(manifest.clone()),
         Kind::Pod => round_trip::<Pod>(manifest),
+        Kind::ServiceAccount => round_trip::<ServiceAccount>(manifest),
+        Kind::Role => round_trip::<Role>(manifest),
+        Kind::RoleBinding => round_trip::<RoleBinding>(manifest),
+        Kind::ClusterRole => round_trip::<ClusterRole>(manifest),
+        Kind::ClusterRoleBinding => round_trip::<ClusterRoleBinding>(manifest),
+        Kind::CronJob => round_trip::<CronJob>(manifest),
         Kind::Node | Kind::PersistentVolumeClaim => panic!("tsinfra makes no {kind}"),
     }
 }

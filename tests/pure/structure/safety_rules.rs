@@ -2,7 +2,7 @@
 //!
 //! When you add or change a check, remove it from the product once, and list the test that fails. If none fails, write one.
 //! One check has no test: that a new plan has no dependency cycle. No stack produces such a plan.
-//! The tests of rules 16 and 17, and the TDengine tests, have not yet been confirmed by removing their checks.
+//! The tests of rules 16 to 18, and the TDengine tests, have not yet been confirmed by removing their checks.
 
 use super::source::{PRODUCT, TESTS};
 use super::{assert_none, read, root};
@@ -193,6 +193,16 @@ const RULES: &[Rule] = &[
     ], &["running is caught up", "every replica is complete"]),
     Rule(17, "Upgrading tsinfra does not restart running members.", &[
         ("`desired::pending_restart`", &["released::tsinfra_upgrade_restarts_only_on_request"]),
+    ], &[]),
+    Rule(18, "An unattended run takes only allowed steps, gives no consent, and deletes no data.", &[
+        ("`Policy::unapproved`", &["unattended::allow_applies_the_whole_plan_or_nothing",
+            "restraint::unapproved_change_waits_and_does_not_hold_up_a_repair", "month::planted_mistakes_are_caught"]),
+        ("no deletion of data", &["restraint::approved_deletion_of_data_is_left_to_a_person"]),
+        ("only applied manifests are restored", &["restraint::deleted_object_is_not_restored_with_an_unapproved_change"]),
+        ("the database must respond", &["restraint::silent_database_is_no_reason_to_act"]),
+        ("conditions of a replacement", &["restraint::replacement_needs_healthy_survivors_that_were_in_sync"]),
+        ("two attempts", &["restraint::repair_without_effect_stops_until_resume"]),
+        ("the Role", &["unattended::installed_role_allows_its_repairs_and_no_others"]),
     ], &[]),
 ];
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use db_engine::engine::Topology;
 use db_engine::placement::layout::{Group, Layout, LayoutMember, RegionKind, Replica};
 use db_engine::placement::replica_map::ReplicaMap;
-use tsinfra::plan::leaders::LeaderCounts;
+use tsinfra::plan::region_impact::leaders::LeaderCounts;
 use tsinfra::render::sections::leaders;
 
 fn line(topology: &Topology, group: &str) -> Option<String> {

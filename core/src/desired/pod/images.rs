@@ -82,6 +82,7 @@ pub fn of_stack(stack: &Stack) -> BTreeMap<String, StackImage> {
             add(&it.repository.image, stack.cluster_address(&cluster.name).to_string())
         });
     }
+    stack.unattended.iter().for_each(|it| add(&it.image, "unattended".to_owned()));
     let has_jobs = |tier: &&Tier| tier.prepare.is_some() || tier.recycle == Recycle::Scrub;
     for tier in stack.storage.values().filter(has_jobs) {
         add(&stack.helper_image, stack.tier_address(&tier.name).to_string());

@@ -62,7 +62,7 @@ pub(super) fn shape(name: &str, in_containers: impl FnOnce() -> bool) -> MergeSt
         "conditions" => MergeStrategy::Keyed(&["type"]),
         "ownerReferences" => MergeStrategy::Keyed(&["uid"]),
         "selector" | "labelSelector" | "nodeSelector" | "fieldRef" | "configMapKeyRef"
-        | "required" | "podSelector" => MergeStrategy::AtomicMap,
+        | "required" | "podSelector" | "roleRef" => MergeStrategy::AtomicMap,
         _ => MergeStrategy::Granular,
     }
 }

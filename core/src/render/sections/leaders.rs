@@ -1,6 +1,6 @@
 //! Formats one line that shows how many replica groups each database node leads.
 
-use crate::plan::leaders::LeaderCounts;
+use crate::plan::region_impact::leaders::LeaderCounts;
 
 /// The most database nodes whose leader counts are listed one by one. With more, only the lowest and highest are shown.
 const LISTED_MAX: usize = 12;

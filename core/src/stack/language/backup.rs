@@ -52,7 +52,7 @@ pub(in crate::stack) const CLAIM_KEYS: [Key; 1] =
     [Key::new("claim", ValueType::Text, "The name of the PVC that holds the repository.")
         .required()];
 
-pub(in crate::stack) const KEYS: [Key; 9] = [
+pub(in crate::stack) const KEYS: [Key; 11] = [
     Key::new("cluster", ValueType::Text, "The name of the cluster to back up.")
         .required()
         .example("\"history\""),
@@ -81,6 +81,21 @@ pub(in crate::stack) const KEYS: [Key; 9] = [
     )
     .default("`false`")
     .example("true"),
+    Key::new(
+        "schedule",
+        ValueType::Text,
+        "When unattended runs take the backup, as a cron expression. Requires `backup` in `unattended.allow`.",
+    )
+    .default("only `tsinfra backup` takes the backup")
+    .example("\"0 2 * * *\""),
+    Key::new(
+        "drill",
+        ValueType::Text,
+        "When unattended runs verify the newest backup with a drill, as a cron expression. Requires `drill` in \
+         `unattended.allow`.",
+    )
+    .default("only `tsinfra drill` verifies backups")
+    .example("\"0 4 * * 0\""),
     Key::new(
         "drill_path",
         ValueType::Text,

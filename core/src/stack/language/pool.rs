@@ -86,9 +86,10 @@ pub(in crate::stack) const POOL: [Key; 10] = [
     super::inherited::POOL_TABLE,
 ];
 
-pub(in crate::stack) const STORAGE: [Key; 4] = [
+pub(in crate::stack) const STORAGE: [Key; 5] = [
     VOLUME[0],
     VOLUME[1],
+    VOLUME[2],
     Key::new(
         VolumeContent::Wal.as_str(),
         ValueType::Table(|| VOLUME.into()),
@@ -104,7 +105,7 @@ pub(in crate::stack) const STORAGE: [Key; 4] = [
     .example("{ tier = \"ssd\", size = \"10Gi\" }"),
 ];
 
-pub(in crate::stack) const VOLUME: [Key; 2] = [
+pub(in crate::stack) const VOLUME: [Key; 3] = [
     Key::new(
         "tier",
         ValueType::Text,
@@ -121,6 +122,14 @@ pub(in crate::stack) const VOLUME: [Key; 2] = [
     )
     .required()
     .example("\"200Gi\""),
+    Key::new(
+        "max_size",
+        ValueType::Bytes,
+        "The size up to which unattended runs expand a volume that is 80% full. Requires `expand-volumes` in \
+         `unattended.allow`.",
+    )
+    .default("no automatic expansion")
+    .example("\"1Ti\""),
 ];
 
 pub(in crate::stack) const RESOURCES: [Key; 5] = [

@@ -21,7 +21,7 @@ pub fn topic(term: &str) -> Option<&'static Topic> {
         .find(|topic| topic.terms.iter().chain([&topic.title]).any(|it| normalize_name(it) == term))
 }
 
-pub static TOPICS: [Topic; 24] = [
+pub static TOPICS: [Topic; 27] = [
     Topic {
         title: "scale out",
         terms: &["scale", "scaling", "scale up", "add node", "add nodes", "rebalance"],
@@ -181,8 +181,34 @@ pub static TOPICS: [Topic; 24] = [
         title: "taking backups",
         terms: &["backups", "snapshot", "restic"],
         description: "Declare a `[backup.NAME]` table and run `tsinfra backup`. `tsinfra drill` verifies that a backup restores. \
-                The `restore` key of a cluster fills a new cluster from a backup.",
+                The `restore` key of a cluster fills a new cluster from a backup. With `[unattended]`, the keys `schedule` and \
+                `drill` run both on a schedule.",
         page: "backup.md",
+    },
+    Topic {
+        title: "allow",
+        terms: &["--allow", "auto approve", "policy", "step kinds"],
+        description: "`tsinfra apply --allow KIND,...` applies a plan only if the list covers every step. Otherwise it changes \
+                nothing and exits with code 2. The effects are creates, updates, restarts-member, moves-data, stops-database, \
+                deletes-object, deletes-data, exposes and takes-over-fields. A step needs all of its effects. The list can also \
+                name the kinds of work in `unattended.allow`, such as restore-objects.",
+        page: "ci.md",
+    },
+    Topic {
+        title: "unattended runs",
+        terms: &["cronjob", "cron", "self healing", "operator", "auto repair", "webhook"],
+        description: "With an `[unattended]` table, `tsinfra apply` installs a CronJob that takes scheduled backups and makes the \
+                repairs in `allow`. `tsinfra status` shows the last run and what waits for approval. `tsinfra history` lists all \
+                applied plans. `tsinfra pause` and `tsinfra resume` switch the runs off and on.",
+        page: "unattended.md",
+    },
+    Topic {
+        title: "maintenance window",
+        terms: &["--window", "maintenance windows"],
+        description: "With `tsinfra apply --window 'sat 02:00-06:00 Asia/Shanghai'`, a restart or a data move starts only if it \
+                is expected to finish inside the window. Otherwise the apply stops between two steps, and exits with code 3. \
+                `unattended.window` does the same for unattended runs.",
+        page: "unattended.md",
     },
     Topic {
         title: "database users",

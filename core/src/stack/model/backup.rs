@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::schedule::CronSchedule;
+
 /// The default image of the backup Jobs. Releases before 0.17 lack the exit codes that tsinfra relies on.
 pub(crate) const RESTIC_IMAGE: &str = "docker.io/restic/restic:0.18.1";
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSpec {
     pub name: String,
     pub cluster: String,
@@ -17,6 +19,10 @@ pub struct BackupSpec {
     pub before_risky_steps: bool,
     /// The directory on each node under which a drill creates its local volumes.
     pub drill_path: Option<String>,
+    /// When unattended runs take the backup.
+    pub schedule: Option<CronSchedule>,
+    /// When unattended runs verify the newest backup with a drill.
+    pub drill: Option<CronSchedule>,
 }
 
 /// A restic repository, and the way to access it.

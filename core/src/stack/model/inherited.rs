@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use db_engine::cluster::VolumeContent;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Cluster, Pool, Stack};
 use crate::k8s::object::Labels;
 use crate::names::{NameIndex, ResourceNames};
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InheritedCluster {
     /// The ID that the database must report at the takeover.
     pub cluster_id: Option<String>,
@@ -20,13 +21,13 @@ pub struct InheritedCluster {
     pub services: BTreeMap<String, InheritedService>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InheritedService {
     pub annotations: BTreeMap<String, String>,
     pub spec: Value,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InheritedPool {
     pub stateful_set: String,
     /// The DNS name that follows the pod's name in a member's address. Its first label is the governing Service.

@@ -1,8 +1,10 @@
 //! A cluster's `metrics` and `network_policy` options.
 
+use serde::{Deserialize, Serialize};
+
 use crate::k8s::object::Labels;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Metrics {
     pub discovery: Discovery,
     /// Extra labels of the PodMonitor, by which a Prometheus selects it.
@@ -10,7 +12,7 @@ pub struct Metrics {
 }
 
 /// How Prometheus finds the members. Using both methods would scrape each member twice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Discovery {
     PodMonitor,
     Annotations,
@@ -28,13 +30,13 @@ impl Discovery {
 }
 
 /// The sources that may connect to a cluster, in addition to its own members and tsinfra's Jobs.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AllowedSources {
     pub clients: Vec<TrafficSource>,
     pub scrapers: Vec<TrafficSource>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TrafficSource {
     /// The pods with these labels, in the namespaces with these labels. `None` means the stack's namespace.
     Pods { namespaces: Option<Labels>, labels: Labels },

@@ -1,6 +1,7 @@
 //! The `pod.patch` of a pool, and the facts that checks read from it.
 
 use db_engine::workload::MEMBER_CONTAINERS;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::k8s::pod_patch::{self, all_containers, items, name_of};
@@ -9,7 +10,7 @@ use crate::stack::quantity::Quantity;
 
 /// The patches of a pod's `spec` from a cluster and from a pool. Fields that have a stack key, such as `nodeSelector`, are stored
 /// in that key instead.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodPatch {
     /// Each patch as written, with the key path of its `spec` table. The cluster's patch is first.
     pub(in crate::stack) layers: Vec<(Vec<String>, Value)>,

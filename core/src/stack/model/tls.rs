@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TlsSource {
     /// tsinfra issues the certificate, and adds these DNS names and IP addresses to the cluster's own names.
     Generated(BTreeSet<String>),

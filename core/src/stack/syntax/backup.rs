@@ -9,6 +9,7 @@ use crate::stack::findings::ErrorLog;
 use crate::stack::language::backup as language;
 use crate::stack::model::Stack;
 use crate::stack::model::backup::{BackupSpec, RESTIC_IMAGE, Repository, RestoreSource, Retention};
+use crate::stack::model::schedule::CronSchedule;
 use crate::stack::names;
 use crate::stack::reader::{TomlTable, Value};
 
@@ -43,6 +44,11 @@ pub(super) fn read(name: String, value: &Value<'_>, findings: &mut ErrorLog) -> 
     backup.before_risky_steps = before == Some(true);
     backup.drill_path =
         table.get("drill_path", findings).and_then(|it| storage::read_path(&it, findings));
+    [backup.schedule, backup.drill] = ["schedule", "drill"].map(|key| {
+        let help = "use minute, hour, day of the month, month and day of the week, such as `0 2 * * *` for 02:00 every day";
+        let is_valid = |text: &str| text.parse::<CronSchedule>().map(drop);
+        table.get(key, findings)?.validated_text("cron expression", is_valid, help, findings)?.parse().ok()
+    });
     backup
 }
 

@@ -85,7 +85,7 @@ fn placeholder(name: String, cluster_pod: &PodOptions) -> Pool {
         settings: BTreeMap::new(),
         secret_settings: BTreeMap::new(),
         pod: cluster_pod.clone(),
-        defaulted: ["nodes", "cpu", "memory"].into(),
+        defaulted: ["nodes", "cpu", "memory"].map(str::to_owned).into(),
         grace_seconds: GRACE_SECONDS_MIN as i64,
         ready_within_seconds: READY_SECONDS,
         inherited: None,
@@ -119,7 +119,7 @@ fn read_storage(table: &TomlTable<'_>, pool: &mut Pool, findings: &mut ErrorLog)
 }
 
 fn placeholder_storage() -> Storage {
-    Storage { tier: String::new(), size: Quantity::from_bytes(0) }
+    Storage { tier: String::new(), size: Quantity::from_bytes(0), max_size: None }
 }
 
 fn read_volume(table: &TomlTable<'_>, findings: &mut ErrorLog) -> Storage {
@@ -130,6 +130,7 @@ fn read_volume(table: &TomlTable<'_>, findings: &mut ErrorLog) -> Storage {
     if let Some(size) = size.and_then(|size| size.bytes("100Gi", findings)) {
         storage.size = size;
     }
+    storage.max_size = table.get("max_size", findings).and_then(|it| it.bytes("1Ti", findings));
     storage
 }
 

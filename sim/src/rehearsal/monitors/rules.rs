@@ -104,7 +104,7 @@ impl SafetyMonitor {
             is_selected(key)
                 && key.kind != Kind::Namespace
                 && !self.is_ours(&object.value)
-                && !backups::is_catalog_copy(key, &object.value)
+                && !backups::is_record(key, &object.value)
         });
         let foreign: Vec<(ObjectKey, Arc<Value>)> =
             foreign.map(|(key, object)| (key.clone(), object.value.clone())).collect();

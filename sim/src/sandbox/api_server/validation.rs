@@ -12,7 +12,9 @@ use tsinfra_core::stack::quantity::parse_milli;
 pub(crate) fn validate(key: &ObjectKey, value: &Value) -> Result<(), SimApiError> {
     let limit = if key.kind == Kind::Service || key.kind == Kind::Namespace { 63 } else { 253 };
     let allows_dots = !matches!(key.kind, Kind::Service | Kind::Namespace);
-    if !is_dns_name(&key.name, limit, allows_dots) {
+    // The names of RBAC objects only have to be valid segments of a URL path.
+    let is_rbac = key.kind.group() == "rbac.authorization.k8s.io" && !key.name.contains(['/', '%']);
+    if !is_rbac && !is_dns_name(&key.name, limit, allows_dots) {
         return Err(invalid(
             key,
             &format!(

@@ -425,6 +425,8 @@ fn write_status(
         }
         status
     });
+    let unchanged = live.condition("Ready").filter(|it| it["status"] == is(ready));
+    let ready_since = unchanged.and_then(|it| it["lastTransitionTime"].as_str()).unwrap_or(&now);
     let mut status = json!({
         "phase": if running { "Running" } else { "Pending" },
         "startTime": at(pod, "/status/startTime"),
@@ -433,7 +435,7 @@ fn write_status(
             { "type": "PodScheduled", "status": "True" },
             { "type": "Initialized", "status": is(running) },
             { "type": "ContainersReady", "status": is(ready) },
-            { "type": "Ready", "status": is(ready) },
+            { "type": "Ready", "status": is(ready), "lastTransitionTime": ready_since },
         ],
         "containerStatuses": containers.collect::<Vec<_>>(),
     });

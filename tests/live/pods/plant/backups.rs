@@ -3,6 +3,7 @@
 mod failures;
 mod speed;
 mod store;
+mod unattended;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -111,7 +112,9 @@ fn real_database_is_restored_from_its_backup() {
     let rows = plant.client.rows().expect("a query");
     assert!((0..acknowledged).all(|row| rows.contains(&row)), "{:?}", rows::ranges(&rows));
 
-    plant.add_backup_table().run("the copy backed up", &["backup", "--auto-approve"]);
+    plant.add_backup_table().install_unattended().watch_backup_and_restored_service();
+    plant.stack.truncate(plant.stack.find("schedule = ").expect("a schedule"));
+    plant.apply("unattended runs removed");
     store.flip_a_byte();
     let drill = plant.fail(
         "a flipped byte found",

@@ -2,14 +2,15 @@
 
 use super::*;
 
-/// Runs a drill, and asserts that only the lists of backups have changed.
+/// Runs a drill, and asserts that only the list of backups and the history have changed.
 fn clean_drill(world: &Sandbox, stack: &Stack, with_plan: bool) -> (ReconcileEnd, Vec<Plan>) {
     let before = world.snapshot();
     let result = drill(world, stack, with_plan);
     let after = world.snapshot();
     let keys = before.objects.keys().chain(after.objects.keys());
-    let changed = keys
-        .filter(|key| before.get(key) != after.get(key) && !key.name.ends_with(".backup.nightly"));
+    let records = ["tsinfra-plant.backup.nightly", "tsinfra-plant.history"];
+    let changed =
+        keys.filter(|key| before.get(key) != after.get(key) && !records.contains(&&*key.name));
     assert_eq!(Vec::from_iter(changed.map(ToString::to_string)), [""; 0], "{:?}", result.0);
     let filled = |cluster: &SimCluster| {
         serde_json::to_value(&*cluster.directories).unwrap()["filled"].take()

@@ -23,8 +23,8 @@ use crate::desired::{Desired, DesiredCluster, DesiredPool, members};
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::names;
 use crate::observed::Observed;
-use crate::plan::leaders::LeaderCounts;
 use crate::plan::region_impact::RegionImpact;
+use crate::plan::region_impact::leaders::LeaderCounts;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::future_groups::FutureGroups;
 use crate::planner::facts::databases::regions::moves::{

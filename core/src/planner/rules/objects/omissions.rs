@@ -44,5 +44,5 @@ fn lowered_by_default(pool: &PoolModel<'_>) -> Vec<(&'static str, String, String
         (from.milli() > to.milli()).then(|| (key, from.to_string(), to.to_string()))
     });
     let lowered = std::iter::once(nodes).chain(resources).flatten();
-    lowered.filter(|(key, ..)| declared.defaulted.contains(key)).collect()
+    lowered.filter(|(key, ..)| declared.defaulted.contains(*key)).collect()
 }

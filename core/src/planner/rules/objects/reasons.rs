@@ -4,6 +4,7 @@ use db_engine::cluster::VolumeContent;
 use serde_json::Value;
 
 use crate::desired::certificates::extra_names;
+use crate::k8s::kinds::KindPhase;
 use crate::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, ANNOTATION_NAMES, ANNOTATION_POD_PATCH, ANNOTATION_RENEWED,
     ANNOTATION_SPREAD, Kind, LABEL_CLUSTER, LABEL_POOL, LABEL_ZONE, ObjectKey,
@@ -134,6 +135,9 @@ fn field_reason(
         }
         Kind::NetworkPolicy => {
             Some("the stack changes `network_policy` or the ports that it opens".to_owned())
+        }
+        kind if kind.info().phase == KindPhase::Automation => {
+            Some("unattended runs use the stack as it was last applied".to_owned())
         }
         Kind::PodMonitor => Some("the stack changes `metrics`".to_owned()),
         Kind::StorageClass => {

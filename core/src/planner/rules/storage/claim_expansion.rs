@@ -12,6 +12,7 @@ use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 use crate::planner::model::pool::PoolModel;
 use crate::planner::rules::storage::terminating_claims;
+use crate::stack::quantity::Quantity;
 
 /// Returns a change for each PVC to expand, refuses impossible expansions, and reports PVCs that are larger than declared.
 pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
@@ -28,20 +29,24 @@ pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
             found.block(&pool.stateful_set, Rule::Growth, why, help);
         }
         for claim in expanding {
-            let size = claim.to;
-            let change = Change {
-                operation: ChangeOperation::Update,
-                reason: "the stack requests more storage for its pool".to_owned(),
-                summary: match claim.needs_larger_request() {
-                    true => format!("expands to {size} while its member keeps running"),
-                    false => format!("expansion to {size} has not finished yet"),
-                },
-                fields: expansion::fields(&claim),
-            };
+            let change = change(&claim, "the stack requests more storage for its pool");
             changes.insert(claim.key.clone(), change);
         }
     }
     (changes, found)
+}
+
+pub fn change(claim: &ClaimExpansion<'_>, reason: &str) -> Change {
+    let size = claim.to;
+    Change {
+        operation: ChangeOperation::Update,
+        reason: reason.to_owned(),
+        summary: match claim.needs_larger_request() {
+            true => format!("expands to {size} while its member keeps running"),
+            false => format!("expansion to {size} has not finished yet"),
+        },
+        fields: expansion::fields(claim),
+    }
 }
 
 /// Reports PVCs that are larger than the stack specifies, unless the stack reduces the size, which is refused elsewhere.
@@ -50,8 +55,18 @@ fn report_oversized(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolMode
         let template = pool.names.template_of_claim(&pool.live?.value, claim.key)?;
         ClaimView(template).request().map(bytes)
     };
+    // Unattended runs expand a PVC up to its `max_size`.
+    let allowed = |claim: &ClaimExpansion<'_>| {
+        let content = pool.names.content_of_claim(claim.key);
+        let ceiling = pool
+            .declared
+            .storage()
+            .find(|(it, _)| Some(*it) == content)
+            .and_then(|(_, it)| it.max_size);
+        ceiling.map_or(bytes(claim.to), Quantity::bytes)
+    };
     for claim in
-        expansion::claim_sizes(input, pool).filter(|claim| bytes(claim.from) > bytes(claim.to))
+        expansion::claim_sizes(input, pool).filter(|claim| bytes(claim.from) > allowed(claim))
     {
         if template_size(&claim).is_none_or(|size| size <= bytes(claim.to)) {
             found.note(format!(
@@ -76,7 +91,10 @@ pub fn resize_fix(input: &PlanInput<'_>, set: &ObjectKey) -> &'static str {
 }
 
 /// Returns the reason and the fix if a PVC cannot be expanded.
-fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(String, String)> {
+pub fn cannot_expand(
+    input: &PlanInput<'_>,
+    claim: &ClaimExpansion<'_>,
+) -> Option<(String, String)> {
     let set = input.stack.names.set_of_claim(claim.key);
     let instead = set.map_or(FIX_NEW_POOL, |set| resize_fix(input, &set));
     let name = claim.live.as_claim().class_name().unwrap_or_default();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use db_engine::drivers::driver;
 
-use crate::desired::labels;
+use crate::desired::{labels, unattended};
 use crate::inventory::InventoryItem;
 use crate::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use crate::observed::LiveObject;
@@ -44,6 +44,16 @@ pub fn forget(input: &PlanInput<'_>, mut plan: PlanDraft, selection: &Selection)
     let mut released: BTreeSet<&ObjectKey> = BTreeSet::new();
     let is_eject = matches!(input.stack.requested, RequestedOperation::Eject(_));
     let because = if is_eject { "the stack is ejected" } else { "the stack no longer declares it" };
+    let cron_job = unattended::cron_job_key(&input.stack.namespace, &input.stack.name);
+    if is_eject && input.observed.objects.contains_key(&cron_job) {
+        let reason = "the CronJob would keep running tsinfra after the eject";
+        plan.findings.block(
+            cron_job,
+            Rule::Declared,
+            reason,
+            "remove `[unattended]` from the stack, and run `tsinfra apply STACK` first",
+        );
+    }
     for (key, live) in ownership::releasable(input) {
         if !selection.selects(key, &parts)
             || !is_eject && is_declared_tier_volume(input, &parts, key, selection)

@@ -4,14 +4,16 @@
 //! The order is: the StorageClass (if the stack now allows expansion), all PVCs in parallel, then the StatefulSet. No extra state
 //! is needed: a StatefulSet or PVC with the old size shows that the expansion is incomplete.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::desired::DesiredPool;
 use crate::k8s::object::{Kind, ObjectKey};
+use crate::plan::rule::Rule;
 use crate::plan::step::{Action, Step, StepId, Until};
 use crate::planner::draft::{PlanDraft, after_reconcile};
 use crate::planner::facts::storage::expansion::{self, ClaimExpansion};
 use crate::planner::input::PlanInput;
+use crate::planner::rules::storage::claim_expansion;
 use crate::planner::steps::teardown::remove::expect_same;
 
 /// The timeout for an expansion. Cloud CSI drivers take minutes per volume and queue requests, and failures are retried with
@@ -28,7 +30,7 @@ pub fn add_expansion_steps(
 ) -> Vec<StepId> {
     let mut first = Vec::new();
     for claim in expansion::expansions(input, pool) {
-        let ClaimExpansion { key, live, from, to: size } = claim;
+        let ClaimExpansion { key, live, .. } = claim;
         let class = live.as_claim().class_name().unwrap_or_default();
         let mut after = after.clone();
         after.extend(after_reconcile(&ObjectKey::cluster_scoped(Kind::StorageClass, class)));
@@ -36,22 +38,44 @@ pub fn add_expansion_steps(
             true => first.push(expansion::expand_id(key)),
             false => after.extend(after_reconcile(&pool.stateful_set)),
         }
-        let action = Action::Expand {
-            claim: key.clone(),
-            uid: live.uid().to_owned(),
-            volume: live.as_claim().volume_name().unwrap_or_default().to_owned(),
-            from: from.to_owned(),
-            to: size.to_owned(),
-        };
-        let title = match claim.needs_larger_request() {
-            true => format!("expand {key} to {size}"),
-            false => format!("wait for the pending expansion of {key} to {size}"),
-        };
-        let because = "the stack increases the storage size of its pool";
-        let until = Until::Expanded { claim: key.clone(), size: size.to_owned() };
-        let step = Step { until, ..Step::immediate(action, title, because, after, EXPAND_SECONDS) };
-        let expects = vec![expect_same(key, live)];
-        plan.add_step(expansion::expand_id(key), Step { expects, ..step });
+        add_step(plan, &claim, "the stack increases the storage size of its pool", after);
     }
     first
+}
+
+/// Expands single PVCs that are filling up. Their StatefulSets keep the size that the stack declares.
+pub fn requested(input: &PlanInput<'_>, plan: &mut PlanDraft, sizes: &BTreeMap<ObjectKey, String>) {
+    let claims = input.model.pools().flat_map(|pool| expansion::claim_sizes(input, pool));
+    for claim in claims.filter_map(|it| Some(ClaimExpansion { to: sizes.get(it.key)?, ..it })) {
+        if let Some((why, help)) = claim_expansion::cannot_expand(input, &claim) {
+            plan.findings.block(claim.key, Rule::Growth, why, help);
+        }
+        let because = "its volume is filling up";
+        plan.changes.insert(claim.key.clone(), claim_expansion::change(&claim, because));
+        add_step(plan, &claim, because, BTreeSet::new());
+    }
+}
+
+fn add_step(
+    plan: &mut PlanDraft,
+    claim: &ClaimExpansion<'_>,
+    because: &str,
+    after: BTreeSet<StepId>,
+) {
+    let ClaimExpansion { key, live, from, to: size } = *claim;
+    let action = Action::Expand {
+        claim: key.clone(),
+        uid: live.uid().to_owned(),
+        volume: live.as_claim().volume_name().unwrap_or_default().to_owned(),
+        from: from.to_owned(),
+        to: size.to_owned(),
+    };
+    let title = match claim.needs_larger_request() {
+        true => format!("expand {key} to {size}"),
+        false => format!("wait for the pending expansion of {key} to {size}"),
+    };
+    let until = Until::Expanded { claim: key.clone(), size: size.to_owned() };
+    let step = Step { until, ..Step::immediate(action, title, because, after, EXPAND_SECONDS) };
+    let expects = vec![expect_same(key, live)];
+    plan.add_step(expansion::expand_id(key), Step { expects, ..step });
 }

@@ -47,6 +47,11 @@ pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         })
         .collect();
     delete_storage::steps(input, plan, &leftovers, STACK_DESTROYED);
+    for object in
+        ownership::owned(input).filter(|(key, _)| key.kind.info().phase == KindPhase::Automation)
+    {
+        delete(plan, object, STACK_DESTROYED, BTreeSet::new());
+    }
 }
 
 /// Deletes owned objects that the stack no longer declares. Deleting a whole cluster requires consent.

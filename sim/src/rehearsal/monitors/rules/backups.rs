@@ -11,9 +11,10 @@ use tsinfra_core::backup::request::{DataOperation, DataRequest};
 use tsinfra_core::k8s::object::{Kind, ObjectKey};
 use tsinfra_core::plan::step::Action;
 
-/// True for a ConfigMap that lists backups. It has no stack label, and every backup command rewrites it.
-pub(super) fn is_catalog_copy(key: &ObjectKey, value: &Value) -> bool {
-    key.kind == Kind::ConfigMap && !text(value, "/data/backups.json").is_empty()
+/// True for a ConfigMap beside the state, such as the list of backups. It has no stack label, and commands rewrite it without the lock.
+pub(super) fn is_record(key: &ObjectKey, value: &Value) -> bool {
+    let files = ["/data/backups.json", "/data/history.json", "/data/unattended.json"];
+    key.kind == Kind::ConfigMap && files.iter().any(|it| !text(value, it).is_empty())
 }
 
 impl SafetyMonitor {

@@ -1,0 +1,108 @@
+//! The history of a stack: who applied which plan, when, and with what result.
+
+use serde::{Deserialize, Serialize};
+
+use super::record::ClusterRecord;
+use crate::stack::{MaintenanceWindow, Repair};
+
+/// The most runs that the history lists. A run without its plan takes at most about 2 KiB of the ConfigMap's 1 MiB.
+pub const RUNS_MAX: usize = 200;
+
+/// The space for compressed plans, in bytes. A typical plan takes 2 to 10 KiB.
+pub const PLAN_BYTES_MAX: usize = 512 * 1024;
+
+/// The longest text in a run's entry, in bytes.
+const TEXT_BYTES_MAX: usize = 350;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct History {
+    /// The runs, oldest first.
+    pub runs: Vec<RunEntry>,
+}
+
+impl ClusterRecord for History {
+    const NAME: &'static str = "history";
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunEntry {
+    /// The run's number, starting at 1.
+    pub id: u64,
+    /// The user, host and process, as in the stack lock.
+    pub actor: String,
+    /// The command without its options, such as `apply` or `backup nightly`.
+    pub command: String,
+    /// The kind of work, if the run was unattended.
+    pub repair: Option<Repair>,
+    /// The maintenance window that the run had to keep to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub window: Option<MaintenanceWindow>,
+    /// The start in Unix seconds.
+    pub started: i64,
+    /// The duration, or `None` until the run has ended.
+    pub seconds: Option<u64>,
+    pub result: RunResult,
+    /// Why the run did not complete, or the reason for a pause.
+    pub detail: String,
+    pub steps: usize,
+    /// The compressed plan. `None` if the run had no plan, or if newer plans have displaced it.
+    pub plan: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RunResult {
+    /// The run is in progress, or its process was killed.
+    #[default]
+    Unfinished,
+    Complete,
+    Failed,
+    TimedOut,
+    /// The remaining steps did not fit in the maintenance window.
+    Postponed,
+    /// A person stopped the run.
+    Interrupted,
+}
+
+impl RunResult {
+    pub fn title(self) -> &'static str {
+        match self {
+            Self::Unfinished => "unfinished",
+            Self::Complete => "complete",
+            Self::Failed => "failed",
+            Self::TimedOut => "timed out",
+            Self::Postponed => "postponed",
+            Self::Interrupted => "interrupted",
+        }
+    }
+}
+
+impl History {
+    /// Adds a run with the next number, or updates the run if an earlier call has added it. Returns the run's number.
+    pub fn record(&mut self, mut run: RunEntry) -> u64 {
+        for text in [&mut run.actor, &mut run.command, &mut run.detail] {
+            // JSON needs six bytes for a control character.
+            *text = text[..text.floor_char_boundary(TEXT_BYTES_MAX)].replace(char::is_control, " ");
+        }
+        run.plan = run.plan.filter(|it| it.len() <= PLAN_BYTES_MAX);
+        let is_same =
+            |it: &RunEntry| it.id == run.id && (&it.actor, it.started) == (&run.actor, run.started);
+        if let Some(known) = self.runs.iter_mut().find(|it| is_same(it)) {
+            *known = RunEntry { plan: known.plan.take(), ..run };
+            return known.id;
+        }
+        run.id = self.last_id().saturating_add(1);
+        self.runs.push(run);
+        self.runs.drain(..self.runs.len().saturating_sub(RUNS_MAX));
+        let mut bytes = 0;
+        for run in self.runs.iter_mut().rev() {
+            bytes += run.plan.as_ref().map_or(0, String::len);
+            run.plan.take_if(|_| bytes > PLAN_BYTES_MAX);
+        }
+        self.last_id()
+    }
+
+    pub fn last_id(&self) -> u64 {
+        self.runs.last().map_or(0, |it| it.id)
+    }
+}

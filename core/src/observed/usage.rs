@@ -1,0 +1,54 @@
+//! How full a volume is. tsinfra runs `df` in the member's container, because the kubelet's statistics need `nodes/proxy`, which
+//! also allows commands in every pod.
+
+use super::LiveObject;
+use crate::k8s::object::ObjectKey;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VolumeMount {
+    pub pod: String,
+    pub container: String,
+    pub path: String,
+}
+
+impl VolumeMount {
+    /// Finds where a pod's database container mounts a PVC.
+    pub fn find(pod: &LiveObject, claim: &ObjectKey) -> Option<Self> {
+        let volume = pod.as_pod().volumes().find(|it| it.claim_name() == Some(&claim.name))?;
+        let container = pod.as_pod().main_container()?;
+        let mount = container.mounts().find(|it| it.name() == volume.name())?;
+        let [pod, container, path] =
+            [pod.metadata().name()?, container.name()?, mount.path()?].map(str::to_owned);
+        Some(Self { pod, container, path })
+    }
+
+    /// The command whose output [`VolumeUsage::parse`] reads. POSIX defines its format.
+    pub fn command(&self) -> Vec<String> {
+        ["df", "-k", "-P", &self.path].map(str::to_owned).into()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VolumeUsage {
+    pub used_bytes: u64,
+    /// The space that an unprivileged process can still use.
+    pub free_bytes: u64,
+}
+
+impl VolumeUsage {
+    /// Parses the output of `df`. The names of the device and of the directory may contain spaces, so the numbers are found by the
+    /// percentage that follows them.
+    pub fn parse(output: &str) -> Option<Self> {
+        let words: Vec<&str> = output.lines().skip(1).flat_map(str::split_whitespace).collect();
+        let bytes = |word: &str| word.parse::<u64>().ok()?.checked_mul(1024);
+        words.windows(3).find_map(|it| {
+            it[2].strip_suffix('%')?.parse::<u32>().ok()?;
+            Some(Self { used_bytes: bytes(it[0])?, free_bytes: bytes(it[1])? })
+        })
+    }
+
+    pub fn percent(self) -> u64 {
+        let (used, free) = (u128::from(self.used_bytes), u128::from(self.free_bytes));
+        (100 * used).checked_div(used + free).and_then(|it| it.try_into().ok()).unwrap_or(0)
+    }
+}

@@ -1,0 +1,156 @@
+//! An allow-list of the kinds of steps that may run without a person's review.
+
+pub mod window;
+
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+use super::Plan;
+use super::effect::StepEffect;
+use super::step::{Action, Risk, Step, StepId, Until};
+use crate::backup::task::BackupTask;
+use crate::k8s::object::ANNOTATION_ALLOW;
+use crate::stack::Repair;
+use crate::stack::nearest::nearest;
+use crate::wording::escape_untrusted;
+
+/// One entry of an allow-list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StepKind {
+    Effect(StepEffect),
+    Repair(Repair),
+}
+
+/// The effects that `--allow` accepts, named as in the plan's JSON. Interrupted requests are a consequence of the others.
+const EFFECTS: [(&str, StepEffect); 9] = [
+    ("creates", StepEffect::Creates),
+    ("updates", StepEffect::Updates),
+    ("restarts-member", StepEffect::RestartsMember),
+    ("moves-data", StepEffect::MovesData),
+    ("stops-database", StepEffect::StopsDatabase),
+    ("deletes-object", StepEffect::DeletesObject),
+    ("deletes-data", StepEffect::DeletesData),
+    ("exposes", StepEffect::Exposes),
+    ("takes-over-fields", StepEffect::TakesOverFields),
+];
+
+impl StepKind {
+    pub fn all() -> impl Iterator<Item = (&'static str, Self)> + Clone {
+        let effects = EFFECTS.into_iter().map(|(name, it)| (name, Self::Effect(it)));
+        effects.chain(Repair::ALL.map(|it| (it.as_str(), Self::Repair(it))))
+    }
+
+    pub fn as_str(self) -> &'static str {
+        Self::all().find(|(_, it)| *it == self).map_or("", |(name, _)| name)
+    }
+}
+
+impl FromStr for StepKind {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let word = text.trim().replace('_', "-").to_ascii_lowercase();
+        Self::all().find(|(name, _)| *name == word).map(|(_, it)| it).ok_or_else(|| {
+            let names = Self::all().map(|(name, _)| name);
+            let hint = nearest(&word, names.clone()).map(|it| format!("Did you mean `{it}`? "));
+            let all = names.collect::<Vec<&str>>().join(", ");
+            format!(
+                "unknown kind of step `{}`. {}The kinds are {all}",
+                escape_untrusted(text),
+                hint.unwrap_or_default()
+            )
+        })
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Policy {
+    pub allow: BTreeSet<StepKind>,
+    /// Earlier plans that did not finish, each with the kind that its remaining steps count as.
+    pub unfinished: Vec<(Repair, Plan)>,
+}
+
+impl Policy {
+    /// Returns the steps that need a person, in the plan's order.
+    pub fn unapproved<'a>(&self, plan: &'a Plan) -> Vec<&'a StepId> {
+        let allows = |repair: Repair| self.allow.contains(&StepKind::Repair(repair));
+        let earlier = self.unfinished.iter().filter(|(repair, _)| allows(*repair));
+        let continued: BTreeSet<&StepId> =
+            earlier.flat_map(|(_, it)| plan.steps_approved_by(it)).collect();
+        // A restart or a move first clears stalled replication, which changes no data and no object.
+        let needs_replication = plan.steps.values().any(|it| it.catch_up_before().is_some());
+        let is_allowed = |id: &StepId| {
+            let step = &plan.steps[id];
+            let deletes_rows =
+                step.has_effect(StepEffect::DeletesData) && backup_kind(step).is_none();
+            let is_repair = continued.contains(id) || plan.repair_of(id).is_some_and(allows);
+            step.is_passive()
+                || needs_replication && step.clears_stall(id)
+                || is_repair && !deletes_rows
+                || required_effects(plan, step).is_some_and(|it| it.is_subset(&self.allow))
+        };
+        let order = plan.order().unwrap_or_else(|_| plan.steps.keys().collect());
+        order.into_iter().filter(|id| !is_allowed(id)).collect()
+    }
+}
+
+impl Plan {
+    /// Returns the kind of repair that a step belongs to, if any.
+    pub fn repair_of(&self, id: &StepId) -> Option<Repair> {
+        self.repairs.get(id).copied().or_else(|| backup_kind(self.steps.get(id)?))
+    }
+}
+
+fn backup_kind(step: &Step) -> Option<Repair> {
+    let Action::Backup(action) = &step.action else { return None };
+    match action.task {
+        BackupTask::Open { .. }
+        | BackupTask::Survey { .. }
+        | BackupTask::Cut { .. }
+        | BackupTask::Upload
+        | BackupTask::Commit
+        | BackupTask::Expire { .. }
+        | BackupTask::Close { .. } => Some(Repair::Backup),
+        BackupTask::Check | BackupTask::Record { .. } => Some(Repair::Drill),
+        BackupTask::Select { .. } | BackupTask::Load | BackupTask::Verify => None,
+    }
+}
+
+/// Returns the effects that together allow a step, or `None` if no list of effects allows it.
+pub fn required_effects(plan: &Plan, step: &Step) -> Option<BTreeSet<StepKind>> {
+    // Only a person decides what unattended runs may do.
+    let change = step.action.object().and_then(|it| plan.changes.get(it));
+    if change.is_some_and(|it| {
+        it.fields.iter().any(|it| it.path.contains(ANNOTATION_ALLOW) && it.after.is_some())
+    }) {
+        return None;
+    }
+    let removes_member = match step.action {
+        Action::Backup(_) | Action::TakeOver { .. } | Action::Await => return None,
+        Action::Scale { from, to, .. } => to < from,
+        Action::Execute { .. } => {
+            step.removes_failed_member() || matches!(step.until, Until::MemberRemoved { .. })
+        }
+        Action::Create { .. }
+        | Action::Update { .. }
+        | Action::Delete { .. }
+        | Action::ForceDeletePod { .. }
+        | Action::Hold { .. }
+        | Action::SetReclaim { .. }
+        | Action::Reserve { .. }
+        | Action::Purge { .. }
+        | Action::Relabel { .. }
+        | Action::ResumeJob { .. }
+        | Action::DeleteCompletedJob { .. }
+        | Action::Expand { .. }
+        | Action::DeleteEmptySet { .. }
+        | Action::Orphan { .. }
+        | Action::Restart { .. }
+        | Action::Identify { .. } => false,
+    };
+    let mut effects = step.effects();
+    effects.remove(&StepEffect::InterruptsRequests);
+    effects.extend(removes_member.then_some(StepEffect::DeletesObject));
+    effects.extend((step.risk == Risk::Restarts).then_some(StepEffect::RestartsMember));
+    (!effects.is_empty()).then(|| effects.into_iter().map(StepKind::Effect).collect())
+}

@@ -1,0 +1,128 @@
+//! Decides whether a disruptive step fits in a maintenance window.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::database_change::DatabaseCondition;
+
+use crate::plan::Plan;
+use crate::plan::effect::StepEffect;
+use crate::plan::step::{Step, Until};
+use crate::stack::{MaintenanceWindow, local_time};
+use crate::wording::approximate_duration;
+
+/// The time reserved for one member's restart, in seconds. Real IoTDB pods took 31 to 162 s.
+const RESTART_SECONDS: u64 = 180;
+
+/// The time reserved for a move in addition to its copy, in seconds.
+const MOVE_SECONDS: u64 = 60;
+
+/// The time reserved for a move whose size the database does not report, in seconds.
+const UNKNOWN_MOVE_SECONDS: u64 = 1800;
+
+/// Why a step does not start now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Postponement {
+    /// The reason in sentences.
+    pub why: String,
+    /// False if the step is longer than every opening of the window.
+    pub fits_later: bool,
+}
+
+/// The window of one apply, with what the apply has learned so far.
+#[derive(Clone, Debug)]
+pub struct WindowGate<'a> {
+    window: &'a MaintenanceWindow,
+    /// The longest restart (`true`) and the longest move (`false`) so far, in seconds.
+    longest: BTreeMap<bool, u64>,
+    /// The clusters whose members have begun to stop all at once.
+    stopping: BTreeSet<String>,
+}
+
+impl<'a> WindowGate<'a> {
+    pub fn new(window: &'a MaintenanceWindow) -> Self {
+        Self { window, longest: BTreeMap::new(), stopping: BTreeSet::new() }
+    }
+
+    /// Checks the first disruptive step of a plan, so that no plan starts its preparations in vain.
+    pub fn check_plan(mut self, plan: &Plan, now: i64) -> Result<(), Postponement> {
+        let mut steps = plan.order().unwrap_or_default().into_iter().map(|id| &plan.steps[id]);
+        steps.find(|step| is_disruptive(step)).map_or(Ok(()), |step| self.admit(plan, step, now))
+    }
+
+    /// Decides whether a step starts at `now`. Once a cluster has begun to stop, the only safe point is the end of its restart.
+    pub fn admit(&mut self, plan: &Plan, step: &Step, now: i64) -> Result<(), Postponement> {
+        let stops_all = step.has_effect(StepEffect::StopsDatabase)
+            && !matches!(step.until, Until::MemberRejoined { .. });
+        let stopped = step.action.object().filter(|_| stops_all).map(|it| plan.cluster_of(it));
+        if !is_disruptive(step) || stopped.as_ref().is_some_and(|it| self.stopping.contains(it)) {
+            return Ok(());
+        }
+        let is_restart = !step.has_effect(StepEffect::MovesData);
+        let planned = match is_restart {
+            // The control members start first, and then the others.
+            true if stops_all => 2 * RESTART_SECONDS,
+            true => RESTART_SECONDS,
+            false => copy_seconds(plan, step)
+                .map_or(UNKNOWN_MOVE_SECONDS, |it| it.saturating_add(MOVE_SECONDS)),
+        };
+        self.fit(planned.max(self.longest.get(&is_restart).copied().unwrap_or(0)), step, now)?;
+        self.stopping.extend(stopped);
+        Ok(())
+    }
+
+    /// Records how long a step took. Later steps of the same sort are expected to take at least as long.
+    pub fn learn(&mut self, step: &Step, seconds: u64) {
+        if is_disruptive(step) {
+            let longest = self.longest.entry(!step.has_effect(StepEffect::MovesData)).or_default();
+            *longest = seconds.max(*longest);
+        }
+    }
+
+    fn fit(&self, needed: u64, step: &Step, now: i64) -> Result<(), Postponement> {
+        let (window, openings) = (self.window, self.window.openings(now));
+        let usable =
+            openings.iter().find(|it| it.start.max(now).saturating_add_unsigned(needed) <= it.end);
+        let time = |instant: i64| local_time(instant, &window.timezone);
+        let needs = format!("The step \"{}\" needs {}", step.title, approximate_duration(needed));
+        let why = match (usable, openings.first().filter(|it| it.start <= now)) {
+            (Some(usable), _) if usable.start <= now => return Ok(()),
+            (Some(next), Some(open)) => format!(
+                "{needs}, but the maintenance window closes on {}. It opens again on {}.",
+                time(open.end),
+                time(next.start)
+            ),
+            (Some(next), None) => {
+                format!("The maintenance window is closed. It opens on {}.", time(next.start))
+            }
+            (None, _) => format!(
+                "{needs}, which is longer than the maintenance window ({window}). Use a longer window."
+            ),
+        };
+        Err(Postponement { why, fits_later: usable.is_some() })
+    }
+}
+
+/// True if clients may notice a step. Restarting a member that is already down is not disruptive.
+pub fn is_disruptive(step: &Step) -> bool {
+    let effects = step.effects();
+    [StepEffect::StopsDatabase, StepEffect::InterruptsRequests, StepEffect::MovesData]
+        .iter()
+        .any(|it| effects.contains(it))
+}
+
+/// Returns the time that a move or a drain needs to copy its data at the slowest expected speed, if the size is known.
+fn copy_seconds(plan: &Plan, step: &Step) -> Option<u64> {
+    let (Until::Database { cluster, .. } | Until::MemberRemoved { cluster, .. }) = &step.until
+    else {
+        return None;
+    };
+    let cluster = plan.called(cluster);
+    let moving = plan.impacts.iter().find(|it| it.cluster == cluster)?.moving.as_ref()?;
+    let (_, all) = moving.seconds?;
+    let Until::Database { fact: DatabaseCondition::ReplicasOn { group, .. }, .. } = &step.until
+    else {
+        return Some(all);
+    };
+    let bytes = moving.moves.iter().filter(|it| it.region == *group).map(|it| it.bytes).max()?;
+    bytes.checked_div(moving.speed.0)
+}

@@ -1,0 +1,240 @@
+//! What needs a person, and when each cause is announced.
+
+use std::collections::BTreeMap;
+
+use sha2::{Digest as _, Sha256};
+
+use super::members;
+use super::situation::{Situation, Skip};
+use super::tasks::{FULL_PERCENT, larger_size};
+use crate::advice;
+use crate::backup::format_time;
+use crate::inventory::control::{Attention, Control};
+use crate::inventory::history::RunResult;
+use crate::k8s::fields::hex;
+use crate::k8s::object::{Kind, ObjectKey};
+use crate::plan::Plan;
+use crate::plan::invocation::Invocation;
+use crate::plan::step::StepId;
+use crate::stack::Repair;
+use crate::survey::StackSurvey;
+use crate::wording::{count, escape_untrusted, truncate};
+
+/// How long a cause or a repair must be absent before it counts as resolved, in seconds. Until then, a cause that returns is not
+/// announced again, and a repair that is needed again has had no effect.
+const QUIET_SECONDS: i64 = 3600;
+
+/// The most causes that one run records, and the most characters of each. The control record stays far below 1 MiB.
+const CAUSES_MAX: usize = 20;
+const MESSAGE_CHARS_MAX: usize = 1000;
+
+/// The most steps that a message lists.
+const STEPS_SHOWN: usize = 3;
+
+pub(super) struct Cause {
+    key: String,
+    message: String,
+    is_lasting: bool,
+}
+
+impl Cause {
+    /// A cause that may resolve automatically. It is announced only if the next run finds it too.
+    pub(super) fn passing(key: &str, message: String) -> Self {
+        let message = escape_untrusted(&truncate(&message, MESSAGE_CHARS_MAX));
+        Self { key: truncate(key, 200).into_owned(), message, is_lasting: false }
+    }
+
+    pub(super) fn lasting(key: &str, message: String) -> Self {
+        Self { is_lasting: true, ..Self::passing(key, message) }
+    }
+
+    pub(super) fn store(&self, control: &mut Control, now: i64, is_confirmed: bool) {
+        let known = control
+            .attention
+            .entry(self.key.clone())
+            .or_insert(Attention { since: now, ..Attention::default() });
+        *known = Attention {
+            message: self.message.clone(),
+            last_seen: now,
+            is_active: true,
+            is_confirmed,
+            ..*known
+        };
+        // A stopped repair stays stopped while it is needed.
+        control.attempts.entry(self.key.clone()).and_modify(|it| it.last_needed = now);
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Causes(BTreeMap<String, Cause>);
+
+impl Causes {
+    pub(super) fn add(&mut self, cause: Cause) {
+        if self.0.len() < CAUSES_MAX {
+            self.0.insert(cause.key.clone(), cause);
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn extend(&mut self, causes: Vec<Cause>) {
+        causes.into_iter().for_each(|cause| self.add(cause));
+    }
+
+    /// Stores the findings. A run that was skipped has checked nothing, so the earlier findings remain.
+    pub(super) fn merge(&self, control: &mut Control, now: i64, skip: Option<&Skip>) {
+        for (key, known) in control.attention.iter_mut().filter(|_| skip.is_none()) {
+            known.is_active &= self.0.contains_key(key);
+        }
+        for cause in self.0.values() {
+            let is_repeated = control.attention.get(&cause.key).is_some_and(|it| it.is_active);
+            cause.store(control, now, cause.is_lasting || is_repeated);
+        }
+        if skip.is_none() {
+            // With a long interval, the quiet period must still include one check.
+            let previous = control.heartbeat.as_ref().map_or(now, |it| it.at);
+            let is_recent = |at: i64| at >= previous.min(now - QUIET_SECONDS);
+            control.attention.retain(|_, it| is_recent(it.last_seen));
+            control.attempts.retain(|_, it| is_recent(it.last_needed));
+        }
+    }
+}
+
+fn digest<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
+    hex(&Sha256::digest(parts.into_iter().collect::<Vec<&str>>().join("\n"))[..6])
+}
+
+/// Returns a key that identifies the steps that write something, and what they achieve.
+pub(super) fn steps_key<'a>(
+    prefix: &str,
+    plan: &'a Plan,
+    ids: impl IntoIterator<Item = &'a StepId>,
+) -> String {
+    let steps =
+        ids.into_iter().map(|id| (id, &plan.steps[id])).filter(|(_, step)| !step.is_passive());
+    format!("{prefix} {}", digest(steps.flat_map(|(id, step)| [id.0.as_str(), &step.title])))
+}
+
+/// Returns what is left for a person after all allowed work.
+pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
+    let mut causes = Vec::from_iter(waiting(situation));
+    let Situation { survey, plan, now, .. } = situation;
+    let advice = advice::next(survey, Some(plan), &Invocation::default(), &format_time(*now));
+    let is_covered =
+        |command: &str| ["tsinfra apply STACK", "tsinfra plan STACK"].contains(&command);
+    let is_healthy =
+        survey.desired.clusters.values().all(|it| members::is_in_sync(survey, it).is_some());
+    // The plan's steps are already reported, or are waiting for the window.
+    let has_steps = plan.steps.values().any(|step| !step.is_passive());
+    if let Some(advice) = advice.filter(|it| !(is_healthy && has_steps && is_covered(&it.command)))
+    {
+        // A duration in the text changes with every run.
+        let text = advice
+            .why
+            .split(' ')
+            .filter(|it| !it.starts_with(|first: char| first.is_ascii_digit()));
+        let key = format!("status {}", digest(text.chain([advice.command.as_str()])));
+        let run = if advice.why.ends_with(':') { "" } else { " Run" };
+        causes.push(Cause::passing(&key, format!("{}{run} `{}`.", advice.why, advice.command)));
+    }
+    let known: String = causes.iter().map(|it| it.message.as_str()).collect();
+    causes.extend(outages(situation, &known));
+    causes.extend(failed_schedules(situation));
+    causes.extend(full_volumes(situation));
+    causes
+}
+
+/// Reports the members that are down, unless `known` names the only one. The advice of `status` covers only the first problem of a
+/// stack, so it would hide a second failure.
+fn outages<'a>(situation: &'a Situation, known: &'a str) -> impl Iterator<Item = Cause> + 'a {
+    let StackSurvey { stack, desired, observed, .. } = &situation.survey;
+    let running =
+        desired.clusters.iter().filter(|(name, _)| observed.shutdown(&stack.name, name).is_none());
+    running.filter_map(move |(name, cluster)| {
+        // A member that the stack only declares is not down.
+        let mut down = members::down_names(observed, cluster);
+        down.retain(|it| {
+            observed.objects.contains_key(&ObjectKey::namespaced(Kind::Pod, &stack.namespace, it))
+        });
+        let key = format!("down {}", digest(down.iter().map(String::as_str)));
+        let message = format!(
+            "cluster.{name} has {} down: {}. Run `tsinfra status STACK`.",
+            count(down.len(), "member"),
+            down.join(", ")
+        );
+        (down.len() > 1 || down.first().is_some_and(|it| !known.contains(it)))
+            .then(|| Cause::passing(&key, message))
+    })
+}
+
+/// Reports a refused plan, or the steps that no allowed kind of work covers.
+fn waiting(situation: &Situation) -> Option<Cause> {
+    let plan = &situation.plan;
+    if let Some(refusal) = plan.refusals.first() {
+        let key = format!("refused {}", digest(plan.refusals.iter().map(|it| it.address.as_str())));
+        let message = format!(
+            "The plan is refused for {}: {}. Run `tsinfra plan STACK`.",
+            refusal.address, refusal.reason
+        );
+        return Some(Cause::passing(&key, message));
+    }
+    let steps = situation.policy(&Repair::ALL).unapproved(plan);
+    let titles: Vec<&str> =
+        steps.iter().take(STEPS_SHOWN).map(|id| plan.steps[*id].title.as_str()).collect();
+    let more = if steps.len() > titles.len() {
+        format!("; and {} more", steps.len() - titles.len())
+    } else {
+        String::new()
+    };
+    let message = format!(
+        "Waiting for approval ({}): {}{more}. Run `tsinfra apply STACK` to review the plan.",
+        count(steps.len(), "step"),
+        titles.join("; ")
+    );
+    (!steps.is_empty()).then(|| Cause::passing(&steps_key("waiting", plan, steps), message))
+}
+
+/// Reports each backup and drill whose attempts have all failed, until one succeeds.
+fn failed_schedules(
+    Situation { survey, control, history, .. }: &Situation,
+) -> impl Iterator<Item = Cause> {
+    let all = survey
+        .stack
+        .backups
+        .keys()
+        .flat_map(|name| [Repair::Backup, Repair::Drill].map(|it| (it, name)));
+    all.filter_map(|(repair, name)| {
+        let key = Control::schedule_key(repair, name);
+        let is_same = |command: &str| command == repair.as_str() || command.split(' ').take(2).eq(key.split(' '));
+        let runs = history.runs.iter().rev().filter(|it| is_same(&it.command));
+        let mut failed = runs.take_while(|it| it.result != RunResult::Complete).filter(|it| it.repair.is_some());
+        let last = failed.find(|it| control.last_done.get(&key).is_some_and(|at| *at >= it.started))?;
+        let message = format!(
+            "The scheduled {repair} of backup.{name} failed twice, and waits for its next scheduled time. Run {} {}: {}. To try \
+             again now, run `tsinfra {repair} STACK {name}`.",
+            last.id,
+            last.result.title(),
+            last.detail
+        );
+        Some(Cause::lasting(&format!("{key} failed"), message))
+    })
+}
+
+/// Reports the volumes that have reached `max_size` and are filling up, and those that cannot be measured.
+fn full_volumes(situation: &Situation) -> impl Iterator<Item = Cause> {
+    members::expandable_claims(&situation.survey).filter_map(|claim| {
+        let message = match situation.survey.observed.usage.get(claim.key)? {
+            Err(why) => format!("The usage of {} is unknown: {why}.", claim.key),
+            Ok(usage) if usage.percent() >= FULL_PERCENT && larger_size(situation, &claim).is_none() => format!(
+                "{} is {}% full and has reached its `max_size` of {}. Increase `max_size`, or scale out.",
+                claim.key,
+                usage.percent(),
+                claim.max_size
+            ),
+            Ok(_) => return None,
+        };
+        Some(Cause::passing(&format!("volume {}", claim.key.name), message))
+    })
+}

@@ -1,0 +1,90 @@
+//! Reads and updates the records beside a stack's state, and emits Events about the stack.
+
+use serde_json::{Value, json};
+
+use super::{World, WriteError};
+use crate::inventory::Inventory;
+use crate::inventory::record::{ClusterRecord, owner_reference};
+use crate::k8s::object::ObjectKey;
+use crate::observed::{LiveObject, ReadScope};
+use crate::wording::truncate;
+
+/// How often an update starts over after a concurrent write.
+const ATTEMPTS_MAX: usize = 4;
+
+/// The longest message of an Event, in characters. The Events API accepts 1 kB.
+const EVENT_CHARS_MAX: usize = 900;
+
+#[derive(Clone, Copy)]
+pub struct StackRecords<'a> {
+    pub world: &'a dyn World,
+    pub namespace: &'a str,
+    pub stack: &'a str,
+}
+
+impl StackRecords<'_> {
+    pub async fn read<T: ClusterRecord>(self) -> Result<T, String> {
+        let [record] = self.get([T::key(self.namespace, self.stack)]).await?;
+        T::from_config_map(record.as_ref().map(|it| &*it.value))
+    }
+
+    /// Changes a record with compare-and-swap, and returns the result of `change`. Returns `None` if the stack has no state.
+    ///
+    /// `change` runs again after a conflict, but not after a write whose result is unknown.
+    pub async fn update<T: ClusterRecord, R>(
+        self,
+        change: impl Fn(&mut T) -> R,
+    ) -> Result<Option<R>, String> {
+        let (key, mut conflict) = (T::key(self.namespace, self.stack), String::new());
+        for _ in 0..ATTEMPTS_MAX {
+            let [live, state] =
+                self.get([key.clone(), Inventory::key(self.namespace, self.stack)]).await?;
+            let Some(state) = state else { return Ok(None) };
+            let mut record = T::from_config_map(live.as_ref().map(|it| &*it.value))?;
+            let result = change(&mut record);
+            let (manifest, version) =
+                (record.to_config_map(&key, &state.value), live.as_ref().map(LiveObject::version));
+            match self.world.compare_and_swap(&key, &manifest, version.as_ref()).await {
+                Ok(_) => return Ok(Some(result)),
+                Err(WriteError::Stale(why)) => conflict = why,
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Err(conflict)
+    }
+
+    /// Emits an Event about the ConfigMap that holds the stack's state.
+    pub async fn emit(self, is_warning: bool, reason: &str, message: &str) {
+        let key = Inventory::key(self.namespace, self.stack);
+        let Ok([state]) = self.get([key.clone()]).await else { return };
+        let state = state.map_or_else(
+            || json!({ "metadata": { "name": key.name } }),
+            |it| Value::clone(&it.value),
+        );
+        let (mut subject, now) = (owner_reference(&state), self.world.timestamp());
+        subject["namespace"] = json!(self.namespace);
+        let event = json!({
+            "apiVersion": "v1",
+            "kind": "Event",
+            "metadata": { "generateName": format!("{}-run", key.name), "namespace": self.namespace },
+            "involvedObject": subject,
+            "type": if is_warning { "Warning" } else { "Normal" },
+            "reason": reason,
+            "message": truncate(message, EVENT_CHARS_MAX),
+            "source": { "component": "tsinfra" },
+            "firstTimestamp": now,
+            "lastTimestamp": now,
+            "count": 1,
+        });
+        self.world.emit_event(self.namespace, &event).await;
+    }
+
+    pub async fn get<const N: usize>(
+        self,
+        keys: [ObjectKey; N],
+    ) -> Result<[Option<LiveObject>; N], String> {
+        let scope = ReadScope { gets: keys.to_vec(), ..ReadScope::default() };
+        let observed = self.world.observe(&scope).await.map_err(|error| error.to_string())?;
+        Ok(keys.map(|key| observed.objects.get(&key).cloned()))
+    }
+}

@@ -1,0 +1,97 @@
+//! `tsinfra unattended`: one unattended run, as the CronJob starts it.
+
+pub(crate) mod history;
+mod identity;
+pub(crate) mod pause;
+mod webhook;
+
+use clap::Args;
+use serde_json::json;
+
+use crate::cli::exit::{CommandError, Exit};
+use crate::cli::options::{LockOptions, RunOptions, TargetOptions};
+use crate::cli::output::screen::Screen;
+use crate::cli::terminal::Terminal;
+use crate::cli::{holder, worlds};
+use crate::lock::UNATTENDED_HOLDER;
+use crate::plan::invocation::Invocation;
+use crate::reconcile::Reconciler;
+use crate::reconcile::unattended::{Notifier, UnattendedError, UnattendedReport, UnattendedRun};
+use crate::render;
+use identity::{StackChoice, StackIdentity};
+use webhook::Webhook;
+
+pub(crate) const EXAMPLES: &str = "\
+Examples:
+  # Do now what the CronJob's next run would do
+  tsinfra unattended stack.toml
+
+  # The same without the stack file, as the CronJob runs it
+  tsinfra unattended --name plant --namespace tsdb
+
+A run uses the stack that a person last applied, which is stored in the CronJob. It takes only the
+name, the namespace and the target from the stack file. It exits with code 2 if something needs
+attention. The environment variable TSINFRA_WEBHOOK_URL sets the webhook.";
+
+#[derive(Debug, Args)]
+pub(crate) struct UnattendedOptions {
+    #[command(flatten)]
+    pub(crate) stack: StackChoice,
+    /// Print events as JSON, one per line
+    #[arg(long)]
+    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) lock: LockOptions,
+}
+
+pub(crate) fn run(
+    options: &UnattendedOptions,
+    flags: &TargetOptions,
+    screen: &Screen,
+) -> Result<Exit, CommandError> {
+    let identity = options.stack.read(flags)?;
+    let world = identity.open(worlds::AccessMode::Write, screen)?;
+    let StackIdentity { name: stack, namespace, target, invocation } = identity;
+    let (holder, webhook) =
+        (format!("{UNATTENDED_HOLDER}{}", holder::host()), Webhook::from_environment());
+    let run = RunOptions { auto_approve: true, json: options.json, lock: options.lock };
+    let result = Terminal::new(&run, screen).drive(&world, async |reconciler| {
+        let reconciler = Reconciler { holder: &holder, ..reconciler };
+        let notifier = webhook.as_ref().map(|it| it as &dyn Notifier);
+        UnattendedRun {
+            reconciler,
+            namespace: &namespace,
+            stack: &stack,
+            target: &target,
+            notifier,
+            is_scheduled: options.stack.name.is_some(),
+        }
+        .run()
+        .await
+    })?;
+    let UnattendedReport { summary, attention } = result.map_err(|error| match error {
+        UnattendedError::NotInstalled(_) => not_installed(&error.to_string(), &invocation),
+        UnattendedError::Records(why) => CommandError::without_help(why),
+    })?;
+    let attention: Vec<String> =
+        attention.iter().map(|it| invocation.expand_commands(it)).collect();
+    if options.json {
+        screen.json_line(&render::json::report(&summary, json!({ "attention": attention })));
+    } else {
+        screen.line(&render::text::wrap(&summary, "", ""));
+        attention
+            .iter()
+            .for_each(|it| screen.line(&render::text::wrap(it, "Needs attention: ", "  ")));
+    }
+    Ok(if attention.is_empty() { Exit::Success } else { Exit::Changes })
+}
+
+fn not_installed(message: &str, invocation: &Invocation) -> CommandError {
+    CommandError::new(
+        message,
+        format!(
+            "to create the CronJob, run `{}` with an `[unattended]` table in the stack",
+            invocation.command("apply STACK")
+        ),
+    )
+}

@@ -1,0 +1,45 @@
+//! Posts the messages of unattended runs to the stack's webhook. The URL is a secret, so no error contains it.
+
+use std::time::Duration;
+
+use reqwest::redirect::Policy;
+use serde_json::Value;
+
+use crate::desired::unattended::WEBHOOK_VARIABLE;
+use crate::reconcile::unattended::Notifier;
+use crate::wording::with_causes;
+
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+pub(super) struct Webhook {
+    url: String,
+}
+
+impl Webhook {
+    pub(super) fn from_environment() -> Option<Self> {
+        // `echo URL | base64` adds a newline.
+        std::env::var(WEBHOOK_VARIABLE).ok().map(|url| Self { url: url.trim().to_owned() })
+    }
+}
+
+#[async_trait::async_trait(?Send)]
+impl Notifier for Webhook {
+    async fn send(&self, message: &Value) -> Result<(), String> {
+        // This fails harmlessly if a provider is already installed.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let describe = |error: reqwest::Error| with_causes(&error.without_url());
+        let url = reqwest::Url::parse(&self.url)
+            .map_err(|why| format!("the Secret's key `url` is not a URL: {why}"))?;
+        let client = reqwest::Client::builder()
+            .redirect(Policy::none())
+            .timeout(TIMEOUT)
+            .build()
+            .map_err(describe)?;
+        let status = client.post(url).json(message).send().await.map_err(describe)?.status();
+        if status.is_success() {
+            Ok(())
+        } else {
+            Err(format!("the server responded with {status}"))
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! One tsinfra process on a simulated site: a person's apply, or an unattended run with its webhook.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use serde_json::Value;
+use tsinfra::desired::unattended::{cron_job_key, role, stored_stack};
+use tsinfra::k8s::object::ObjectKey;
+use tsinfra::plan::PlanPurpose;
+use tsinfra::plan::selection::Selection;
+use tsinfra::reconcile::unattended::{Notifier, UnattendedReport, UnattendedRun};
+use tsinfra::reconcile::{
+    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
+};
+use tsinfra::rehearsal::faults::fault::Fault;
+use tsinfra::rehearsal::faults::faulty::FaultyWorld;
+use tsinfra::rehearsal::trial_context::TrialContext;
+use tsinfra::stack::{Stack, Target};
+use tsinfra::survey::PlanRequest;
+
+use super::observer::{ObservedWorld, Performed};
+use super::site::Site;
+use crate::simulated::block_on;
+
+pub(super) const RUNNER: &str = "unattended run test";
+
+#[derive(Default)]
+pub(super) struct Inbox {
+    pub(super) messages: RefCell<Vec<Value>>,
+    pub(super) is_down: Cell<bool>,
+}
+
+#[async_trait::async_trait(?Send)]
+impl Notifier for Inbox {
+    async fn send(&self, message: &Value) -> Result<(), String> {
+        if self.is_down.get() {
+            return Err("the server responded with 503".to_owned());
+        }
+        self.messages.borrow_mut().push(message.clone());
+        Ok(())
+    }
+}
+
+/// One process's result. `end` is `None` if the process was killed.
+pub(super) struct Process<T> {
+    pub(super) end: Option<T>,
+    pub(super) performed: Vec<Performed>,
+    pub(super) records: Vec<ObjectKey>,
+    pub(super) events: Vec<Value>,
+    pub(super) violations: Vec<String>,
+}
+
+impl Site {
+    /// Runs `work` as one process, under the safety monitors.
+    pub(super) fn process<T>(
+        &mut self,
+        holder: &str,
+        fault: Option<(usize, Fault)>,
+        work: impl AsyncFnOnce(Reconciler<'_>) -> T,
+    ) -> Process<T> {
+        let stored = self
+            .cluster
+            .objects
+            .get(&cron_job_key("tsdb", "plant"))
+            .and_then(|it| stored_stack(it).ok());
+        let stored = stored.filter(|_| holder == RUNNER);
+        let scene =
+            TrialContext::new(&self.cluster, &stored.clone().unwrap_or_else(|| self.stack()));
+        let faulty =
+            FaultyWorld::new(&scene, holder, holder != RUNNER, fault.into_iter().collect());
+        let world = ObservedWorld {
+            monitored: &faulty,
+            sandbox: &scene.sandbox,
+            rules: stored.map(|it| [role::rules(&it, true), role::rules(&it, false)].concat()),
+            is_drill: Cell::default(),
+            performed: RefCell::default(),
+            records: RefCell::default(),
+            events: RefCell::default(),
+        };
+        let on_event = |event: ReconcileEvent<'_>| match event {
+            ReconcileEvent::Applying(plan) if plan.stack == "plant" => faulty.start_part(plan),
+            ReconcileEvent::Applying(_) => world.is_drill.set(true),
+            ReconcileEvent::Applied { .. } => world.is_drill.set(false),
+            _ => {}
+        };
+        let (stop, lock_timeout) = (&AtomicBool::new(false), Duration::from_secs(90));
+        let reconciler = Reconciler {
+            world: &world,
+            holder,
+            lock_timeout,
+            stop,
+            limits: RunLimits::NONE,
+            approve: &|_| true,
+            on_event: &on_event,
+        };
+        let end = block_on(faulty.run_until_killed(work(reconciler)));
+        if fault.is_some() {
+            // Delayed requests arrive.
+            scene.advance(Duration::from_secs(30));
+        }
+        self.cluster = scene.sandbox.snapshot();
+        let violations = scene.monitor.borrow().violations();
+        Process {
+            end,
+            performed: world.performed.take(),
+            records: world.records.take(),
+            events: world.events.take(),
+            violations,
+        }
+    }
+}
+
+pub(super) async fn converge(
+    reconciler: Reconciler<'_>,
+    stack: &Stack,
+    selection: &Selection,
+) -> ReconcileEnd {
+    let request = ReconcileRequest {
+        planning: PlanRequest { stack, digest: "", purpose: PlanPurpose::Apply, consents: &[] },
+        operation: ReconcileOperation::Converge(selection),
+        invocation: &Default::default(),
+        sources: &BTreeMap::new(),
+    };
+    reconciler.run(&request).await.unwrap().1
+}
+
+pub(super) async fn unattended(reconciler: Reconciler<'_>, inbox: &Inbox) -> UnattendedReport {
+    let run = UnattendedRun {
+        reconciler,
+        namespace: "tsdb",
+        stack: "plant",
+        target: &Target::Sandbox,
+        notifier: Some(inbox),
+        is_scheduled: true,
+    };
+    run.run().await.unwrap_or_else(|error| UnattendedReport {
+        summary: error.to_string(),
+        attention: Vec::new(),
+    })
+}

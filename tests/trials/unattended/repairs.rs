@@ -1,0 +1,278 @@
+//! Each kind of work happens if it is allowed, and waits for a person if it is not.
+
+use serde_json::json;
+use tsinfra::inventory::history::RunResult;
+use tsinfra::k8s::object::Kind;
+use tsinfra::plan::selection::Selection;
+use tsinfra::reconcile::RunLimits;
+use tsinfra::stack::Repair::{self, *};
+
+use super::site::{Ending, Site};
+use super::stacks::{ENGINES, key, stack_text};
+
+const GIB: u64 = 1 << 30;
+
+/// Breaks a site in two variants. With every kind but `repair` allowed, nothing happens and a person gets a message. With only
+/// `repair` allowed, the runs fix the site without a message. Returns that site and its actions.
+#[track_caller]
+fn repaired(
+    repair: Repair,
+    site: impl Fn(&[Repair]) -> Site,
+    damage: impl Fn(&mut Site),
+) -> (Site, Vec<String>) {
+    let others: Vec<Repair> =
+        Repair::ALL.into_iter().filter(|it| ![repair, Backup, Drill].contains(it)).collect();
+    let [(forbidden, none), (allowed, actions)] = [&others[..], &[repair]].map(|allow| {
+        let mut site = site(allow);
+        assert_eq!(site.runs(1), [""; 0]);
+        damage(&mut site);
+        let actions = site.runs(5);
+        (site, actions)
+    });
+    assert_eq!(none, [""; 0], "{}", forbidden.log.join("\n"));
+    assert!(!forbidden.messages().is_empty(), "{}", forbidden.log.join("\n"));
+    assert!(!actions.is_empty(), "{:?}\n{}", allowed.plan().notes, allowed.log.join("\n"));
+    (allowed, actions)
+}
+
+#[test]
+fn deleted_and_edited_objects_are_restored() {
+    for engine in ENGINES {
+        let (site, actions) = repaired(
+            RestoreObjects,
+            |allow| Site::allowing(engine, allow),
+            |site| {
+                site.cluster.delete(&key(Kind::Service, "db"));
+                site.cluster.orphan(&key(Kind::StatefulSet, "db-data"));
+                let patch = json!({ "spec": { "maxUnavailable": 3 } });
+                site.cluster
+                    .edit_as("kubectl-edit", &key(Kind::PodDisruptionBudget, "db-storing"), &patch)
+                    .unwrap();
+            },
+        );
+        assert_eq!(
+            actions,
+            [
+                "Create Service/tsdb/db",
+                "Update PodDisruptionBudget/tsdb/db-storing",
+                "Create StatefulSet/tsdb/db-data"
+            ]
+        );
+        assert_eq!(site.messages(), [""; 0]);
+        site.assert_converged();
+    }
+}
+
+#[test]
+fn scale_in_is_finished_wherever_it_was_killed() {
+    for engine in ENGINES {
+        let mut base = Site::allowing(engine, &[FinishApproved]);
+        base.edit("nodes = 4", "nodes = 3");
+        let mut finished = 0;
+        for writes in 0.. {
+            let mut site = Site {
+                cluster: base.cluster.clone(),
+                text: base.text.clone(),
+                inbox: Default::default(),
+                log: Vec::new(),
+            };
+            let apply = site.apply_with(
+                &Selection::default(),
+                RunLimits::NONE,
+                Some(Ending::Killed(writes)),
+            );
+            if apply.end.is_some() {
+                break;
+            }
+            let actions = site.runs(2);
+            if apply.performed.is_empty() {
+                // The CronJob still has the previous stack.
+                assert_eq!(actions, [""; 0], "{engine} {writes}");
+            } else {
+                site.log.push(format!("{engine}, killed after {writes} writes"));
+                site.assert_converged();
+                finished += usize::from(!actions.is_empty());
+            }
+        }
+        assert!(finished > 4, "{engine}: {finished}");
+    }
+}
+
+#[test]
+fn killed_rolling_restart_is_finished() {
+    for engine in ENGINES {
+        let (site, actions) = repaired(
+            FinishApproved,
+            |allow| Site::allowing(engine, allow),
+            |site| {
+                site.edit("nodes = 4", "nodes = 4, resources = { memory = \"6Gi\" }");
+                assert!(
+                    site.apply_with(
+                        &Selection::default(),
+                        RunLimits::NONE,
+                        Some(Ending::Killed(9))
+                    )
+                    .end
+                    .is_none()
+                );
+            },
+        );
+        assert!(
+            actions.len() >= 3 && actions.iter().all(|it| it.contains("Pod/tsdb/db-data-")),
+            "{actions:?}"
+        );
+        site.assert_converged();
+    }
+}
+
+#[test]
+fn stuck_member_is_restarted_after_it_was_seen_twice() {
+    for engine in ENGINES {
+        let (site, actions) = repaired(
+            RestartStuck,
+            |allow| Site::allowing(engine, allow),
+            |site| {
+                site.cluster.hang(&key(Kind::Pod, "db-data-3"));
+                assert_eq!(site.runs(1), [""; 0]);
+            },
+        );
+        assert_eq!(actions[0], "Delete Pod/tsdb/db-data-3");
+        // An unclean stop stalls IoTDB's replication, until the write-ahead log starts a new file.
+        assert!(actions[1..].iter().all(|it| it.contains("wal_file_size")), "{actions:?}");
+        site.assert_converged();
+    }
+}
+
+#[test]
+fn certificates_are_renewed() {
+    for engine in ["iotdb", "kaiwudb"] {
+        let (site, actions) = repaired(
+            RenewCertificates,
+            |allow| Site::allowing(engine, allow),
+            |site| assert!(site.age_certificates()),
+        );
+        assert_eq!(actions[0], "Update Secret/tsdb/db-certificates");
+        assert_eq!(
+            actions.iter().filter(|it| it.starts_with("Delete Pod/tsdb/db-data-")).count(),
+            4,
+            "{actions:?}"
+        );
+        site.assert_converged();
+    }
+}
+
+#[test]
+fn replicas_are_separated() {
+    for (engine, statement) in [("iotdb", "migrate region"), ("tdengine", "redistribute vgroup")] {
+        let site = |allow: &[Repair]| {
+            let text = stack_text(engine, "csi", allow).replace("nodes = 4", "nodes = 5");
+            Site::without_data(text.replace("[cluster.db]", "[cluster.db]\nspread = \"zone\""))
+        };
+        let (site, actions) = repaired(SeparateReplicas, site, |site| site.load(8));
+        assert!(actions.iter().all(|it| it.to_lowercase().contains(statement)), "{actions:?}");
+        site.assert_converged();
+    }
+}
+
+#[test]
+fn filling_volume_is_expanded_up_to_its_ceiling() {
+    let mut site = Site::allowing("tdengine", &[ExpandVolumes]);
+    let claim = key(Kind::PersistentVolumeClaim, "data-db-data-1");
+    let mut fill = |percent_of_10_gib: u64| {
+        site.cluster.used_bytes.insert(claim.clone(), percent_of_10_gib * GIB / 10);
+        site.runs(3)
+    };
+    assert_eq!(fill(79), [""; 0]);
+    assert_eq!(fill(80), [format!("Expand {claim} 15Gi")]);
+    assert_eq!(fill(130), [format!("Expand {claim} 20Gi")]);
+    assert_eq!(fill(170), [""; 0]);
+    assert_eq!(
+        site.messages(),
+        [format!(
+            "{claim} is 85% full and has reached its `max_size` of 20Gi. Increase `max_size`, or scale out."
+        )]
+    );
+    site.assert_converged();
+    assert!(!site.plan().notes.concat().contains("more than"), "{:?}", site.plan().notes);
+}
+
+#[test]
+fn member_of_a_deleted_node_is_replaced_after_the_waiting_time() {
+    for engine in ENGINES {
+        let (mut site, actions) = repaired(
+            ReplaceMember,
+            |allow| Site::new(stack_text(engine, "local", allow)),
+            |site| {
+                site.cluster.delete(&site.node_of("db-data-3"));
+                assert_eq!(site.runs(2), [""; 0]);
+            },
+        );
+        assert!(
+            actions.contains(&"Delete PersistentVolumeClaim/tsdb/data-db-data-3".to_owned()),
+            "{actions:?}"
+        );
+        assert_eq!(site.plan().missing, [""; 0], "{}", site.log.join("\n"));
+
+        site.cluster.delete(&site.node_of("db-data-3"));
+        assert_eq!(site.runs(40), [""; 0]);
+        assert!(
+            site.messages().concat().contains("another member was replaced in the last 24 hours"),
+            "{}",
+            site.log.join("\n")
+        );
+        assert!(!site.runs(8).is_empty(), "{}", site.log.join("\n"));
+    }
+}
+
+#[test]
+fn backups_and_drills_follow_their_schedules() {
+    for engine in ["iotdb", "tdengine"] {
+        let mut site = Site::allowing(engine, &[Backup, Drill]);
+        site.wait_until(86_400, 0);
+        site.runs(1);
+        site.change_history(|history| history.runs.clear());
+        site.runs(7 * 48);
+        let runs = site.change_history(|history| history.runs.clone());
+        assert!(runs.iter().all(|it| it.result == RunResult::Complete), "{}", site.log.join("\n"));
+        let hours = |command: &str| {
+            Vec::from_iter(
+                runs.iter().filter(|it| it.command == command).map(|it| it.started % 86_400 / 3600),
+            )
+        };
+        assert_eq!(
+            (hours("backup nightly"), hours("drill nightly"), runs.len()),
+            (vec![12; 7], vec![14], 8),
+            "{}",
+            site.log.join("\n")
+        );
+        let snapshots =
+            site.cluster.backups.repositories.values().flat_map(|it| it.snapshots.values());
+        let manifests =
+            snapshots.filter(|it| it.tags.contains(&"tsinfra=manifest".to_owned())).count();
+        // Retention keeps the last three, and the verified one.
+        assert!((3..=4).contains(&manifests), "{manifests}");
+        assert_eq!(site.messages(), [""; 0]);
+    }
+}
+
+#[test]
+fn failing_backup_is_tried_twice_for_each_scheduled_time() {
+    let mut site = Site::allowing("iotdb", &[Backup]);
+    site.wait_until(86_400, 0);
+    site.runs(1);
+    site.change_history(|history| history.runs.clear());
+    site.cluster.backups.is_unreachable = true;
+    site.runs(2 * 48);
+    assert_eq!(
+        site.change_history(|history| Vec::from_iter(history.runs.iter().map(|it| it.result))),
+        [RunResult::Failed; 4]
+    );
+    assert!(
+        matches!(&site.messages()[..], [only] if only.contains("backup.nightly failed twice")),
+        "{:?}",
+        site.messages()
+    );
+    site.cluster.clear_faults();
+    site.runs(48);
+    assert_eq!(site.run_with(None).end.unwrap().attention, [""; 0]);
+}
