@@ -1,4 +1,4 @@
-# An image with the program alone: `podman build --tag tsinfra .`; docs/install.md tells how to run it.
+# The image of the CLI and of unattended runs: a static binary and CA certificates. Build it with `podman build --tag tsinfra .`
 
 FROM docker.io/library/rust:1.95-slim-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates musl-tools
@@ -9,7 +9,7 @@ RUN cargo install --locked --path . --target "$(uname -m)-unknown-linux-musl" --
 RUN mkdir /work
 
 FROM scratch
-# For servers whose certificates a public authority signed.
+# Webhooks and some API servers have certificates from a public CA.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /built/bin/tsinfra /bin/
 COPY --from=build --chown=65532:65532 /work /work

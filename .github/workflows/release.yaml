@@ -1,0 +1,75 @@
+# Publishes the static binaries and the container image of a tag such as `v0.2.0`. The Containerfile builds both.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        include:
+          - { architecture: amd64, runner: ubuntu-24.04 }
+          - { architecture: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    permissions:
+      contents: read
+      packages: write
+    env:
+      ARCHITECTURE: ${{ matrix.architecture }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Build the image
+        run: docker build --file Containerfile --tag tsinfra .
+      # An unattended run refuses a stack from a different release, so the tag must be the binary's version.
+      - name: Check the version
+        run: test "$(docker run --rm --read-only tsinfra version)" = "tsinfra ${GITHUB_REF_NAME#v}"
+      - name: Pack the binary
+        run: |
+          docker cp "$(docker create tsinfra):/bin/tsinfra" tsinfra
+          tar --create --gzip --file "tsinfra-${GITHUB_REF_NAME#v}-linux-$ARCHITECTURE.tar.gz" tsinfra README.md LICENSE*
+      - uses: actions/upload-artifact@v4
+        with:
+          name: binary-${{ matrix.architecture }}
+          path: tsinfra-*.tar.gz
+      - name: Push the image
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          image="ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}-$ARCHITECTURE"
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          docker tag tsinfra "$image"
+          docker push "$image"
+
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: binary-*
+          merge-multiple: true
+      - name: Publish the image for both architectures
+        run: |
+          image="ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+      - name: Publish the binaries
+        run: |
+          sha256sum tsinfra-*.tar.gz >SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes tsinfra-*.tar.gz SHA256SUMS
