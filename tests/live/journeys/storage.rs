@@ -304,11 +304,18 @@ pub(super) fn returning(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
 pub(super) fn replaced(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
     const FAILING_NODE: &str = "doomed-1";
     stage.add_node(FAILING_NODE);
+    // Other tests share the control plane, and would lose the pods that they put on this node.
+    let taint =
+        serde_json::json!({ "spec": { "taints": [{ "key": "doomed", "effect": "NoSchedule" }] } });
+    stage.edit_as("kubectl-taint", &ObjectKey::cluster_scoped(Kind::Node, FAILING_NODE), &taint);
     let volume = |node: &str| {
         format!("  {{ node = \"{node}\", path = \"/mnt/lost/ssd\", capacity = \"100Gi\" }},\n")
     };
     let stack_on = |nodes: &[&str], members: u32| {
-        let stack = named(LOCAL, "lost").replace("protect = true", "protect = false");
+        let stack = named(LOCAL, "lost").replace(
+            "protect = true",
+            "protect = false\npod.tolerations = [{ key = \"doomed\", operator = \"Exists\" }]",
+        );
         let (before, ssd) = stack.split_at(stack.find("[storage.ssd]").expect("the tier"));
         let volumes: String = nodes.iter().map(|node| volume(node)).collect();
         let all: String = ["worker-1", "worker-2", "worker-3"].map(volume).concat();
