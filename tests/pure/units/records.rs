@@ -10,7 +10,7 @@ use tsinfra::plan::saved;
 use tsinfra::stack::{Repair, Stack};
 
 fn stored(text: &str) -> Value {
-    serde_json::from_str(text).unwrap()
+    serde_json::from_str(text).expect("JSON")
 }
 
 #[test]

@@ -6,7 +6,7 @@ use tsinfra::stack::{CronSchedule, MaintenanceWindow, local_time};
 
 /// Returns the first opening that ends after `now`, in UTC.
 fn opening(window: &str, now: &str) -> String {
-    let window: MaintenanceWindow = window.parse().unwrap();
+    let window: MaintenanceWindow = window.parse().expect("a window");
     let first = window.openings(unix_seconds(&format!("{now}:00Z"))).remove(0);
     format!("{} {}", &format_time(first.start)[..16], &format_time(first.end)[..16])
 }

@@ -50,7 +50,8 @@ impl Month {
         let obeyed = if mistake == Some(Mistake::IgnoresAllow) { &Repair::ALL[..] } else { &allow };
         let window = if mistake == Some(Mistake::IgnoresWindow) { "" } else { WINDOW };
         let site = Site::new(
-            stack_text(engine, if seed % 2 == 0 { "csi" } else { "local" }, obeyed) + window,
+            stack_text(engine, if seed.is_multiple_of(2) { "csi" } else { "local" }, obeyed)
+                + window,
         );
         Self {
             site,

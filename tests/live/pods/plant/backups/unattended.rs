@@ -80,6 +80,7 @@ impl PodFixture {
 
     /// Sets a schedule to the next minute of each hour, which gives one run in this test.
     fn schedule_soon(&mut self, key: &str) {
+        #[expect(clippy::disallowed_methods, reason = "a real CronJob follows the real clock")]
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock").as_secs();
         let soon = format!("{key} = \"{} * * * *\"", (now / 60 + 1) % 60);
         self.edit(&format!("{key} = \"0 0 29 2 *\""), &soon).apply(&soon);
