@@ -82,6 +82,11 @@ pub trait Backups: Sync {
         target: &DatabaseDefinition,
     ) -> Vec<Instruction>;
 
+    /// The statements that run next, after a script of an import has printed `output`.
+    fn after_import_script(&self, _target: &DatabaseDefinition, _output: &str) -> Vec<Statement> {
+        Vec::new()
+    }
+
     /// The statements that delete everything that an import created but that `wanted` does not define.
     fn drop_extras(
         &self,

@@ -5,6 +5,7 @@
 
 mod access;
 mod aggregates;
+mod dropped;
 mod sql;
 mod tables;
 mod tree;
@@ -24,7 +25,7 @@ use crate::statement::Statement;
 
 const STAGING: &str = "/iotdb/data/tsinfra/backup";
 const EXPORT: &str = concat!(include_str!("files.sh"), include_str!("backup/export.sh"));
-const IMPORT: &str = include_str!("backup/import.sh");
+const IMPORT: &str = concat!(include_str!("tables.sh"), include_str!("backup/import.sh"));
 
 impl Backups for Iotdb {
     fn staging_directory(&self) -> &'static str {
@@ -122,33 +123,35 @@ impl Backups for Iotdb {
     }
 
     fn import(&self, _: i64, unit: &ExportUnit, target: &DatabaseDefinition) -> Vec<Instruction> {
-        let script = |arguments: &[&str]| Instruction::Script {
+        let script = |command: &str, arguments: Vec<String>| Instruction::Script {
             text: IMPORT,
-            arguments: arguments.iter().map(|it| (*it).to_owned()).collect(),
+            arguments: [vec![command.to_owned()], arguments].concat(),
         };
+        let arrange = script("arrange", vec![unit.directory.clone()]);
+        let check = script("check", Vec::new());
         let load = format!("LOAD '{STAGING}/files/load'");
-        let load = match is_tree_model(&target.name) {
-            true => Statement::long_running(format!("{load} onSuccess=delete")),
-            false => Statement::long_running(format!(
-                "{load} WITH ('database-name'={}, 'on-success'='delete')",
-                sql::literal(&target.name)
-            ))
-            .with_table_dialect(),
-        };
-        vec![script(&["arrange", &unit.directory]), Instruction::Sql(load), script(&["check"])]
+        if is_tree_model(&target.name) {
+            let load = Statement::long_running(format!("{load} onSuccess=delete"));
+            return vec![arrange, Instruction::Sql(load), check];
+        }
+        let load = Statement::long_running(format!(
+            "{load} WITH ('database-name'={}, 'on-success'='delete')",
+            sql::literal(&target.name)
+        ));
+        let tables = script("tables", dropped::encode_tables(target));
+        vec![arrange, tables, Instruction::Sql(load.with_table_dialect()), check]
     }
 
-    /// `LOAD` creates the dropped tables whose names are still in a file.
+    fn after_import_script(&self, target: &DatabaseDefinition, output: &str) -> Vec<Statement> {
+        dropped::create_placeholders(target, output)
+    }
+
     fn drop_extras(
         &self,
         wanted: &DatabaseDefinition,
         found: &DatabaseDefinition,
     ) -> Vec<Statement> {
-        let wanted: BTreeSet<&str> = wanted.tables.iter().map(|it| it.name.as_str()).collect();
-        let extras = found.tables.iter().filter(|it| !wanted.contains(it.name.as_str()));
-        let drop = |table| format!("DROP TABLE {}", sql::source(found, table));
-        let extras = extras.filter(|_| !is_tree_model(&found.name));
-        extras.map(|table| Statement::change(drop(table)).with_table_dialect()).collect()
+        if is_tree_model(&found.name) { Vec::new() } else { dropped::drop_again(wanted, found) }
     }
 
     fn delete_rows(&self, database: &DatabaseDefinition, range: TimeRange) -> Vec<Statement> {

@@ -10,10 +10,10 @@ use crate::engine::{CommandOutput, PodCommand, Topology, host};
 use crate::iotdb::unclean_stop::STATE_DIR;
 use crate::statement::{Answer, Recipient, Statement};
 
-/// The shell script that performs a replica repair's file operations in a DataNode's container.
-pub const SCRIPT: &str = concat!(include_str!("files.sh"), include_str!("repair.sh"));
+const SCRIPT: &str =
+    concat!(include_str!("files.sh"), include_str!("tables.sh"), include_str!("repair.sh"));
 
-/// The first word of a statement that runs the repair script, [`SCRIPT`], instead of SQL.
+/// The first word of a statement that runs the repair script, [`script`], instead of SQL.
 pub const PROGRAM: &str = "repair-files";
 
 /// The repair script's exit code while its work is still in progress (`EX_TEMPFAIL`).
@@ -124,10 +124,19 @@ fn change(name: &str, title: String, member: Option<&str>, statement: Statement)
     }
 }
 
+/// Returns the shell script that performs a replica repair's file operations in a DataNode's container.
+///
+/// It has no comments and no indentation, because it is sent in a URL and proxies limit the length of URLs.
+pub fn script() -> String {
+    let code = SCRIPT.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));
+    code.collect::<Vec<_>>().join("\n")
+}
+
 /// Returns the pod command if the statement invokes the repair script. Arguments are never interpreted as shell code.
 pub(super) fn command(statement: &Statement) -> Option<PodCommand> {
     let arguments = statement.text.strip_prefix(PROGRAM)?.split_whitespace();
-    let argv = ["/bin/bash", "-c", SCRIPT, PROGRAM].into_iter().chain(arguments);
+    let script = script();
+    let argv = ["/bin/bash", "-c", &script, PROGRAM].into_iter().chain(arguments);
     Some(PodCommand {
         container: "datanode",
         argv: argv.map(str::to_owned).collect(),

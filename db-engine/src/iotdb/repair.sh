@@ -10,7 +10,7 @@ work=$state/repair
 # LOAD orders files by name, and the value loaded last wins. So unsequence files are numbered after sequence files, and each
 # kind by its version. A file without a .resource is still open and holds only rows written after the flush.
 link_all() {
-    local number=1000000000 pair kind dir file target extra
+    local number=1000000000 pair kind dir file tables target extra
     for pair in "$@"; do
         mkdir -p "$work/${pair%:*}"
         for kind in sequence unsequence; do
@@ -21,6 +21,9 @@ link_all() {
             done < <(region_dirs "$kind" "${pair#*:}")
             while read -r _ file; do
                 [[ -e $file.resource ]] || continue
+                tables=()
+                [[ ! -e $file.mods2 ]] || mapfile -t tables <<<"$(file_tables "$file")"
+                [[ -z ${tables[0]-} ]] || ! all_deleted "$file" "${tables[@]}" || continue
                 number=$((number + 1))
                 target=$work/${pair%:*}/$number-$number-0-0.tsfile
                 ln "$file" "$target"

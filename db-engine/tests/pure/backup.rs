@@ -1,5 +1,6 @@
 //! Tests the time ranges and the comparison of fingerprints, and IoTDB's part of a backup.
 
+mod dropped;
 mod iotdb;
 
 use db_engine::backup::fingerprint::{StableFingerprint, Strictness};

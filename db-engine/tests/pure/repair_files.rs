@@ -4,14 +4,15 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use db_engine::iotdb::repair::{IN_PROGRESS, SCRIPT};
+use db_engine::iotdb::repair::{IN_PROGRESS, script};
 
 struct Volume(PathBuf);
 
 impl Volume {
     /// Creates the files, each with its own path as its content.
-    fn with_files(files: &[&str]) -> Self {
-        let root = std::env::temp_dir().join(format!("tsinfra-repair-{}", std::process::id()));
+    fn with_files(test: &str, files: &[&str]) -> Self {
+        let root =
+            std::env::temp_dir().join(format!("tsinfra-repair-{test}-{}", std::process::id()));
         for file in files {
             let path = root.join(file);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -22,10 +23,16 @@ impl Volume {
 
     fn run(&self, arguments: &str) -> i64 {
         let mut bash = Command::new("bash");
-        bash.args(["-c", SCRIPT, "repair-files"]).args(arguments.split(' '));
+        bash.args(["-c", &script(), "repair-files"]).args(arguments.split(' '));
         let dirs = format!("{0}/one,{0}/two", self.0.display());
         bash.env("TSINFRA_STATE_DIR", self.0.join("state")).env("dn_data_dirs", dirs);
         bash.output().unwrap().status.code().unwrap().into()
+    }
+
+    fn link(&self, pairs: &str) {
+        assert_eq!(self.run(&format!("link {pairs}")), 0);
+        let mut codes = (0..120).map(|_| self.run("await-links"));
+        assert_eq!(codes.find(|code| *code != IN_PROGRESS), Some(0));
     }
 
     /// The files of a batch, sorted by name.
@@ -60,10 +67,8 @@ fn sealed_files_are_linked_in_version_order() {
         "one/sequence/root.a/44/0/1-1-0-0.tsfile.resource",
         "state/unclean",
     ];
-    let volume = Volume::with_files(&[&linked[..], &others[..]].concat());
-    assert_eq!(volume.run("link 4:4 7:7"), 0);
-    let mut codes = (0..120).map(|_| volume.run("await-links"));
-    assert_eq!(codes.find(|code| *code != IN_PROGRESS), Some(0));
+    let volume = Volume::with_files("order", &[&linked[..], &others[..]].concat());
+    volume.link("4:4 7:7");
     let contents: Vec<String> =
         volume.batch("4").iter().map(|it| fs::read_to_string(it).unwrap()).collect();
     assert_eq!(contents, linked);
@@ -76,4 +81,22 @@ fn sealed_files_are_linked_in_version_order() {
     assert_eq!([volume.run("await-load 4"), volume.run("clean")], [0, 0]);
     assert_eq!(fs::read_dir(volume.0.join("state")).unwrap().count(), 0);
     assert!(linked.iter().all(|file| volume.0.join(file).exists()));
+}
+
+#[test]
+fn file_with_only_dropped_tables_is_skipped() {
+    let volume = Volume::with_files("dropped", &["one/sequence/hall/4/0/other"]);
+    let recorded = |name: &str, extension: &str| {
+        fs::read(format!("tests/pure/recorded/dropped/{name}.{extension}")).unwrap()
+    };
+    let extensions = ["tsfile", "tsfile.mods2", "tsfile.resource"];
+    for (name, version) in [("only", 1), ("mixed", 2)] {
+        for extension in extensions {
+            let file = format!("one/sequence/hall/4/0/1-{version}-0-0.{extension}");
+            fs::write(volume.0.join(file), recorded(name, extension)).unwrap();
+        }
+    }
+    volume.link("4:4");
+    let contents: Vec<Vec<u8>> = volume.batch("4").iter().map(|it| fs::read(it).unwrap()).collect();
+    assert_eq!(contents, extensions.map(|it| recorded("mixed", it)));
 }

@@ -191,7 +191,7 @@ pub(super) async fn run(run: TaskRun<'_>) -> Result<(), StepOutcome> {
         if let Some(found) = live.database(&wanted.name) {
             databases::operate(
                 run,
-                "dropping deleted tables",
+                "dropping deleted tables and columns",
                 &member,
                 DataOperation::DropExtras { wanted, found },
             )

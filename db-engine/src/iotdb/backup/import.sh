@@ -1,5 +1,6 @@
 # Prepares the files of one region for LOAD, and checks the result. Runs in the staging directory of a DataNode.
 #   arrange UNIT   move the files of files/UNIT into files/load
+#   tables NAME... delete the files that have no rows of these tables, and print the other tables in the remaining files
 #   check          succeed if LOAD has consumed them all
 set -euo pipefail
 shopt -s nullglob
@@ -21,6 +22,21 @@ arrange)
             done
         done <<<"$list"
     done
+    ;;
+tables)
+    declare -A is_defined
+    for table in "${@:2}"; do is_defined[$table]=1; done
+    for file in files/load/*.tsfile; do
+        defined=() others=()
+        for table in $(file_tables "$file"); do
+            if [[ -n ${is_defined[$table]-} ]]; then defined+=("$table"); else others+=("$table"); fi
+        done
+        if ((${#defined[@]} + ${#others[@]})) && all_deleted "$file" "${defined[@]}"; then
+            rm "$file" "$file".*
+        else
+            printf '%s\n' "${others[@]}"
+        fi
+    done | sort -u
     ;;
 check)
     left=(files/load/*.tsfile)

@@ -1,5 +1,6 @@
 //! Serves the requests of backups and restores: long queries, statements for one member, and scripts in pods.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use db_engine::backup::{Answers, Backups, Instruction, QueryResult, Unanswered};
@@ -163,7 +164,9 @@ async fn operate(
     let mut members = transports(api, scope).await.map_err(|it| it.to_string())?;
     members.retain(|it| it.name() == member.pod.name);
     let mut session = None;
-    for instruction in operation.instructions(engine, member.id, &password::generate()?) {
+    let mut pending =
+        VecDeque::from(operation.instructions(engine, member.id, &password::generate()?));
+    while let Some(instruction) = pending.pop_front() {
         match instruction {
             Instruction::Sql(statement) => {
                 let session = match &mut session {
@@ -196,6 +199,10 @@ async fn operate(
                     let text =
                         if output.stderr.trim().is_empty() { output.stdout } else { output.stderr };
                     return Err(logins.redact_error(worker::cause(&text)));
+                }
+                if let DataOperation::Import(_, target) = operation {
+                    let next = engine.after_import_script(target, &output.stdout);
+                    pending = next.into_iter().map(Instruction::Sql).chain(pending).collect();
                 }
             }
         }

@@ -37,14 +37,17 @@ INSERT INTO root.site.north.gone(time, v) VALUES(1, 1)
 T CREATE DATABASE hall
 T CREATE TABLE hall.machine(site STRING TAG, model STRING ATTRIBUTE, n INT64 FIELD) WITH (TTL=3153600000000)
 T CREATE TABLE hall.empty(site STRING TAG, n INT64 FIELD)
-T CREATE TABLE hall.dropped(site STRING TAG, n INT64 FIELD)
-T INSERT INTO hall.dropped(time, site, n) VALUES (1772323200000, 's0', 1)
+T CREATE TABLE hall.gone(site STRING TAG, n INT64 FIELD)
+T CREATE TABLE hall.kept(site STRING TAG, n INT64 FIELD, old INT64 FIELD)
+T INSERT INTO hall.kept(time, site, n, old) VALUES (1, 's0', 1, 2)
 T INSERT INTO hall.machine(time, site, model, n) VALUES (1772323199999, 's0', 'm''0', 1), (1772323200000, 's0', 'm''0', 2), (1772927999999, 's1', 'm1', 3), (1772928000000, 's1', 'm1', 4)
+T INSERT INTO hall.gone(time, site, n) VALUES (1772323200000, 's0', 1)
 FLUSH
 INSERT INTO root.site.north.d1(time, temp) VALUES(11, 7)
 DELETE FROM root.site.north.d1.temp WHERE time = 10
 DELETE TIMESERIES root.site.north.gone.v
-T DROP TABLE hall.dropped
+T DROP TABLE hall.gone
+T ALTER TABLE hall.kept DROP COLUMN old
 SET TTL TO root.site.north.meters.** 3153600000000
 CREATE USER anna 'anna_pw_1'
 CREATE ROLE readers
@@ -61,6 +64,7 @@ SELECT lat, lon FROM root.site.north.gps
 SELECT a, b FROM root.site.north.meters.*
 LIST PRIVILEGES OF USER anna
 T SHOW TABLES DETAILS FROM hall
+T SELECT * FROM hall.kept
 T SELECT * FROM hall.machine";
 
 #[test]
@@ -72,6 +76,7 @@ fn real_database_is_restored_from_its_backup() {
     plant.start_writing();
     let (acknowledged, backup) = plant.while_flushing(|| {
         plant.eventually("no file is compacted", || store.has_compacted_file(plant.name));
+        plant.eventually("a replica has no file", || store.add_files_of_dropped_table(plant.name));
         (plant.written(), plant.run("backed up", &["backup", "--auto-approve"]))
     });
     assert!(backup.text.contains("Backup complete!"), "{}", backup.text);

@@ -1,6 +1,8 @@
 //! An S3 server on the nodes' network, the Secret that grants access to it, and a view of the nodes' disks.
 
+use std::collections::BTreeSet;
 use std::net::TcpStream;
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -160,6 +162,32 @@ impl Store {
             .collect();
         assert!(!files.is_empty(), "the nodes' disks were not found");
         files
+    }
+
+    /// Adds recorded files to both replicas of `hall`. They have rows of a dropped table, but not its schema. A replica writes such
+    /// files only if it lags and flushes at the wrong moment.
+    pub(super) fn add_files_of_dropped_table(&self, stack: &str) -> Result<(), String> {
+        let files = self.files_on_nodes(stack);
+        let partitions = files.iter().filter(|it| it.contains("/sequence/hall/"));
+        let partitions = partitions.filter_map(|it| Path::new(it).parent());
+        let partitions: BTreeSet<&Path> = partitions.filter(|it| it.ends_with("0")).collect();
+        if partitions.len() != 2 {
+            return Err(format!("{partitions:?}"));
+        }
+        let recorded =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("db-engine/tests/pure/recorded/dropped");
+        for (file, partition) in
+            files_under(&recorded).iter().flat_map(|it| partitions.iter().map(move |to| (it, to)))
+        {
+            let name = file.file_name().expect("a name").to_string_lossy();
+            let copy =
+                partition.join(name.replace("only", "1-901-0-0").replace("mixed", "1-902-0-0"));
+            let owner = partition.metadata().expect("a directory").uid();
+            std::fs::copy(file, &copy)
+                .and_then(|_| chown(&copy, Some(owner), None))
+                .expect("the file is copied");
+        }
+        Ok(())
     }
 
     /// The third number in the name of a data file counts its compactions.

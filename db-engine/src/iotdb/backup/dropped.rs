@@ -1,0 +1,58 @@
+//! Handles the dropped tables and columns that are still in the data files of a table-model database.
+//!
+//! `LOAD` creates them again if the file has their schema. If the file has only their rows, `LOAD` fails unless the table exists;
+//! see `tables.sh`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::sql::{self, identifier};
+use crate::backup::{DatabaseDefinition, TableShape};
+use crate::statement::Statement;
+
+/// Returns the names of the tables in the notation of `tables.sh`.
+pub(super) fn encode_tables(database: &DatabaseDefinition) -> Vec<String> {
+    let encode = |table: &TableShape| table.name.bytes().map(|it| format!(",{it}")).collect();
+    database.tables.iter().map(encode).collect()
+}
+
+fn decode_table(line: &str) -> Option<String> {
+    let bytes = line.strip_prefix(',')?.split(',').map(|it| it.parse().ok());
+    String::from_utf8(bytes.collect::<Option<_>>()?).ok()
+}
+
+/// Creates each table in the script's `output`. It gets no columns, so that `LOAD` can add those of any file.
+pub(super) fn create_placeholders(database: &DatabaseDefinition, output: &str) -> Vec<Statement> {
+    let create = |table: String| {
+        let (database, table) = (identifier(&database.name), identifier(&table));
+        Statement::change(format!("CREATE TABLE IF NOT EXISTS {database}.{table}()"))
+    };
+    output.lines().filter_map(decode_table).map(|it| create(it).with_table_dialect()).collect()
+}
+
+/// Drops the tables and field columns that `wanted` does not have.
+pub(super) fn drop_again(
+    wanted: &DatabaseDefinition,
+    found: &DatabaseDefinition,
+) -> Vec<Statement> {
+    let wanted: BTreeMap<&str, BTreeSet<&str>> = wanted
+        .tables
+        .iter()
+        .map(|table| (&*table.name, table.columns.iter().map(|it| &*it.name).collect()))
+        .collect();
+    let drop = |table: &TableShape| -> Vec<String> {
+        let source = sql::source(found, table);
+        let Some(columns) = wanted.get(&*table.name) else {
+            return vec![format!("DROP TABLE {source}")];
+        };
+        let extras = table.columns.iter().filter(|it| !columns.contains(&*it.name));
+        extras
+            .map(|it| format!("ALTER TABLE {source} DROP COLUMN {}", identifier(&it.name)))
+            .collect()
+    };
+    found
+        .tables
+        .iter()
+        .flat_map(drop)
+        .map(|it| Statement::change(it).with_table_dialect())
+        .collect()
+}
