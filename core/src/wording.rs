@@ -7,6 +7,9 @@ pub use db_engine::wording::{format_permille, format_thousands};
 
 /// Escapes every character that could move the cursor or hide other characters.
 pub fn escape_untrusted(text: &str) -> String {
+    if is_plain_ascii(text) {
+        return text.to_owned();
+    }
     let mut output = String::with_capacity(text.len());
     for c in text.chars() {
         if is_printable(c) { output.push(c) } else { output.extend(c.escape_unicode()) }
@@ -58,16 +61,27 @@ pub fn summarize_names(names: &[&str]) -> String {
 /// and spaces between fields.
 pub fn escape_untrusted_json(text: &str) -> String {
     let mut output = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c == '\n' || is_printable(c) {
-            output.push(c);
-        } else {
-            for unit in c.encode_utf16(&mut [0; 2]) {
-                output.push_str(&format!("\\u{unit:04x}"));
+    for line in text.split_inclusive('\n') {
+        if is_plain_ascii(line.trim_end_matches('\n')) {
+            output.push_str(line);
+            continue;
+        }
+        for c in line.chars() {
+            if c == '\n' || is_printable(c) {
+                output.push(c);
+            } else {
+                for unit in c.encode_utf16(&mut [0; 2]) {
+                    output.push_str(&format!("\\u{unit:04x}"));
+                }
             }
         }
     }
     output
+}
+
+/// True if `text` needs no escaping. The loop has no early exit, so that the compiler vectorizes it.
+fn is_plain_ascii(text: &str) -> bool {
+    text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~'))
 }
 
 /// Returns `false` for control, bidirectional and zero-width characters.

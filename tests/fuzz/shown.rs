@@ -29,8 +29,14 @@ use tsinfra::wording::escape_untrusted_json;
 /// Asserts that `page` has no control or invisible characters except newlines. The check is deliberately independent of tsinfra's
 /// escaping.
 pub(crate) fn assert_printable(what: &str, page: &str) {
-    // Use patterns and a plain loop: tests are not optimized, and this runs over many megabytes.
-    for c in page.chars() {
+    // Skip plain ASCII with a pattern, which calls no function: tests are not optimized, and this runs over many megabytes.
+    let mut bytes = page.as_bytes();
+    loop {
+        while let [b' '..=b'~' | b'\n', rest @ ..] = bytes {
+            bytes = rest;
+        }
+        let Some(c) = page[page.len() - bytes.len()..].chars().next() else { return };
+        bytes = &bytes[c.len_utf8()..];
         let is_control = matches!(c, '\0'..='\t' | '\u{b}'..='\u{1f}' | '\u{7f}'..='\u{9f}');
         let is_invisible = matches!(c, '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
             || matches!(c, '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{e0000}'..='\u{e007f}');
@@ -42,7 +48,7 @@ pub(crate) fn assert_printable(what: &str, page: &str) {
 pub(crate) fn json(value: &Value) -> String {
     let text = escape_untrusted_json(&value.to_string());
     assert_printable("JSON", &text);
-    assert_eq!(serde_json::from_str::<Value>(&text).ok().as_ref(), Some(value));
+    assert_eq!(text.parse::<Value>().ok().as_ref(), Some(value));
     text
 }
 

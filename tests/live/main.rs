@@ -48,3 +48,7 @@ mod tls;
 mod transcript;
 mod twin;
 mod unattended;
+
+/// The simulated databases poll the API server, and allocate for each field of each pod.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

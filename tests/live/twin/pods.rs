@@ -104,8 +104,9 @@ async fn observe(client: &Client, new_pods: &mut NewPods) -> Option<TwinObservat
 
 async fn items(client: &Client, path: &str) -> Option<Vec<Value>> {
     let request = Request::get(path).body(Vec::new()).ok()?;
-    let mut list: Value = client.request(request).await.ok()?;
-    serde_json::from_value(list["items"].take()).ok()
+    // `parse` runs serde_json's optimized code. `Client::request` would instantiate the parser in this unoptimized crate.
+    let mut list: Value = client.request_text(request).await.ok()?.parse().ok()?;
+    list["items"].as_array_mut().map(std::mem::take)
 }
 
 /// Builds the member for a pod, once its process would be running. `uid_of` contains the PVC UIDs, and `sources` resolves
