@@ -107,6 +107,29 @@ fn allow_never_covers_new_rights_of_unattended_runs() {
 }
 
 #[test]
+fn allow_never_covers_a_change_of_unattended_runs() {
+    let site = Site::new(UNATTENDED);
+    site.edit("\"restore-objects\"]", "\"replace-member\"]");
+    site.run("apply --auto-approve", 0);
+    let path = site.folder.path().join("stack.toml");
+    let applied = fs::read_to_string(&path).expect("the stack");
+    let tables = &applied[applied.find("[backup.nightly]").expect("a table")..];
+    for (from, to, shown) in [
+        ("registry.plant.example", "other.example", "other.example"),
+        ("window = ", "# window = ", "sat 02:00-06:00 Asia/Shanghai"),
+        ("30 2 * * *", "30 2 29 2 *", "tsinfra.dev/schedules"),
+        ("notify = ", "# notify = ", "oncall"),
+        ("notify = ", "replace_after = \"2h\"\nnotify = ", "tsinfra.dev/replace-after"),
+        (tables, "", "delete CronJob"),
+    ] {
+        fs::write(&path, &applied).expect("written");
+        site.edit(from, to);
+        let refused = site.run("apply --allow creates,updates,deletes-object", 2);
+        assert!(refused.contains(shown) && refused.contains("always needs"), "{refused}");
+    }
+}
+
+#[test]
 fn deleted_stateful_set_is_restored_unless_its_cluster_was_stopped() {
     for runs_before in [0, 1] {
         let site = Site::new(UNATTENDED);

@@ -3,6 +3,7 @@
 //! The CronJob also stores the stack. One write therefore changes the image, the schedule and the stack together, and makes the
 //! plan of a run in progress stale.
 
+mod approval;
 pub mod role;
 
 use serde_json::{Value, json};
@@ -14,12 +15,11 @@ use crate::inventory::compression;
 use crate::k8s::fields::hex;
 use crate::k8s::kinds::KindPhase;
 use crate::k8s::object::{
-    ANNOTATION_ALLOW, ANNOTATION_RELEASE, ANNOTATION_STACK_DIGEST, ANNOTATION_STORED_STACK, Kind,
-    ObjectKey,
+    ANNOTATION_RELEASE, ANNOTATION_STACK_DIGEST, ANNOTATION_STORED_STACK, Kind, ObjectKey,
 };
 use crate::names;
 use crate::observed::{LiveObject, Observed};
-use crate::stack::{Repair, Stack, Unattended};
+use crate::stack::{Stack, Unattended};
 use crate::wording::seconds;
 
 /// The label of the runs' pods. Its value is the stack's name. The pods have no stack label, so they never count as members.
@@ -84,7 +84,7 @@ pub(super) fn objects(stack: &Stack, observed: &Observed) -> Vec<(ObjectKey, Des
             format!(
                 "runs every {}; allows {}",
                 seconds(unattended.every_seconds),
-                allowed(unattended)
+                approval::allowed(unattended)
             ),
         ),
     ];
@@ -99,11 +99,6 @@ pub(super) fn objects(stack: &Stack, observed: &Observed) -> Vec<(ObjectKey, Des
         objects.push(object(binding, manifest, format!("grants the {role}")));
     }
     objects
-}
-
-fn allowed(unattended: &Unattended) -> String {
-    let kinds: Vec<&str> = unattended.allow.iter().copied().map(Repair::as_str).collect();
-    if kinds.is_empty() { "only reports".to_owned() } else { kinds.join(", ") }
 }
 
 fn cron_job(
@@ -149,13 +144,15 @@ fn cron_job(
         "labels": { LABEL_UNATTENDED: stack.name, "sidecar.istio.io/inject": "false" },
         "annotations": { "linkerd.io/inject": "disabled" },
     });
+    let packed = packed.map_or_else(|| compression::compress(&text), str::to_owned);
+    let mut annotations = approval::annotations(stack, unattended);
+    annotations.extend([
+        (ANNOTATION_STORED_STACK, packed),
+        (ANNOTATION_STACK_DIGEST, digest(&text)),
+        (ANNOTATION_RELEASE, RELEASE.to_owned()),
+    ]);
     json!({
-        "metadata": { "annotations": {
-            ANNOTATION_STORED_STACK: packed.map_or_else(|| compression::compress(&text), str::to_owned),
-            ANNOTATION_STACK_DIGEST: digest(&text),
-            ANNOTATION_RELEASE: RELEASE,
-            ANNOTATION_ALLOW: allowed(unattended),
-        } },
+        "metadata": { "annotations": annotations },
         "spec": {
             "schedule": unattended.schedule(),
             // An interval has no local time, and UTC has no clock changes.

@@ -94,6 +94,12 @@ pub const ANNOTATION_STORED_STACK: &str = "tsinfra.dev/stored-stack";
 pub const ANNOTATION_STACK_DIGEST: &str = "tsinfra.dev/stack-digest";
 /// On the CronJob of unattended runs: the stack's `allow` list, so that a plan shows its changes.
 pub const ANNOTATION_ALLOW: &str = "tsinfra.dev/allow";
+/// Annotation of a CronJob: the stack's maintenance window, so that a plan shows its changes.
+pub const ANNOTATION_WINDOW: &str = "tsinfra.dev/window";
+/// Annotation of a CronJob: the stack's `replace_after`, so that a plan shows its changes.
+pub const ANNOTATION_REPLACE_AFTER: &str = "tsinfra.dev/replace-after";
+/// Annotation of a CronJob: the schedules of backups and drills with their time zone, so that a plan shows their changes.
+pub const ANNOTATION_SCHEDULES: &str = "tsinfra.dev/schedules";
 /// Annotation of a CronJob: the tsinfra release that stored the stack.
 pub const ANNOTATION_RELEASE: &str = "tsinfra.dev/release";
 

@@ -9,7 +9,7 @@ use super::Plan;
 use super::effect::StepEffect;
 use super::step::{Action, Risk, Step, StepId, Until};
 use crate::backup::task::BackupTask;
-use crate::k8s::object::ANNOTATION_ALLOW;
+use crate::k8s::object::{ANNOTATION_STACK_DIGEST, ANNOTATION_STORED_STACK, Kind};
 use crate::stack::Repair;
 use crate::stack::nearest::nearest;
 use crate::wording::escape_untrusted;
@@ -116,13 +116,22 @@ fn backup_kind(step: &Step) -> Option<Repair> {
     }
 }
 
+/// True if a step changes more of the CronJob than its stored stack. Only a person decides whether unattended runs exist, which
+/// program they run, and what they may do when.
+fn changes_unattended_runs(plan: &Plan, step: &Step) -> bool {
+    let Some(key) = step.action.object().filter(|it| it.kind == Kind::CronJob) else {
+        return false;
+    };
+    let stores_stack = |path: &str| {
+        [ANNOTATION_STORED_STACK, ANNOTATION_STACK_DIGEST].iter().any(|name| path.contains(name))
+    };
+    let mut fields = plan.changes.get(key).into_iter().flat_map(|it| &it.fields);
+    !matches!(step.action, Action::Update { .. }) || !fields.all(|it| stores_stack(&it.path))
+}
+
 /// Returns the effects that together allow a step, or `None` if no list of effects allows it.
 pub fn required_effects(plan: &Plan, step: &Step) -> Option<BTreeSet<StepKind>> {
-    // Only a person decides what unattended runs may do.
-    let change = step.action.object().and_then(|it| plan.changes.get(it));
-    if change.is_some_and(|it| {
-        it.fields.iter().any(|it| it.path.contains(ANNOTATION_ALLOW) && it.after.is_some())
-    }) {
+    if changes_unattended_runs(plan, step) {
         return None;
     }
     let removes_member = match step.action {
