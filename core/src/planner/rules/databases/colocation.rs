@@ -66,7 +66,7 @@ impl ColocationCause {
                 format!(
                     "{CHOOSES} drains {members}. tsinfra cannot move the replicas first: {why}"
                 ),
-                "resolve that problem and plan again",
+                "plan again when that problem is over",
             ),
             Self::Split => (
                 format!("{CHOOSES} places the two halves of a split group"),

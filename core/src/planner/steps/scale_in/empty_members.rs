@@ -75,7 +75,7 @@ pub fn check(
         .iter()
         .any(|replica_move| !is_group_stable(topology, regions, replica_move.group))
     {
-        return Err("a replica is still moving, or its group has no leader".to_owned());
+        return Err("a replica is still moving, or its group has no leader; both usually end without intervention".to_owned());
     }
     Ok(())
 }
