@@ -130,6 +130,16 @@ fn allow_never_covers_a_change_of_unattended_runs() {
 }
 
 #[test]
+fn runs_advance_the_sandbox_to_a_backup_and_name_the_stack_file_in_its_fix() {
+    let site = Site::new(&UNATTENDED.replace("30 2 * * *", "15 * * * *"));
+    site.run("sandbox fail repository", 0);
+    let mut runs = (0..7).map(|_| site.run("unattended", 0));
+    let failed = runs.find(|it| it.contains("failed")).expect("a backup within an hour");
+    assert!(failed.contains("`tsinfra backup stack.toml nightly"), "{failed}");
+    assert!(!failed.contains("STACK"), "{failed}");
+}
+
+#[test]
 fn deleted_stateful_set_is_restored_unless_its_cluster_was_stopped() {
     for runs_before in [0, 1] {
         let site = Site::new(UNATTENDED);

@@ -18,6 +18,7 @@ use crate::desired::unattended::{cron_job_key, stored_stack};
 use crate::inventory::control::{Control, Heartbeat};
 use crate::k8s::object::ANNOTATION_STACK_DIGEST;
 use crate::observed::LiveObject;
+use crate::plan::invocation::Invocation;
 use crate::stack::{Stack, Target};
 use crate::world::records::StackRecords;
 use findings::{Cause, Causes};
@@ -37,6 +38,8 @@ pub struct UnattendedRun<'a> {
     pub namespace: &'a str,
     pub stack: &'a str,
     pub target: &'a Target,
+    /// How the commands that a failed plan prints name the stack. The CronJob has no stack file.
+    pub invocation: &'a Invocation,
     pub notifier: Option<&'a dyn Notifier>,
     /// True if the CronJob started the run, so that it must have a notifier if the stack sets `notify`.
     pub is_scheduled: bool,

@@ -5,6 +5,8 @@ mod identity;
 pub(crate) mod pause;
 mod webhook;
 
+use std::time::Duration;
+
 use clap::Args;
 use serde_json::json;
 
@@ -14,12 +16,19 @@ use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
 use crate::cli::{holder, worlds};
 use crate::lock::UNATTENDED_HOLDER;
+use crate::observed::ReadScope;
 use crate::plan::invocation::Invocation;
 use crate::reconcile::Reconciler;
 use crate::reconcile::unattended::{Notifier, UnattendedError, UnattendedReport, UnattendedRun};
 use crate::render;
+use crate::stack::Target;
+use crate::world::World;
 use identity::{StackChoice, StackIdentity};
 use webhook::Webhook;
+
+/// The simulated time before a run in the sandbox. The sandbox's clock stands still between commands, so the lock of a killed
+/// apply would never expire, and no schedule would become due.
+const SANDBOX_INTERVAL: Duration = Duration::from_secs(600);
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -56,6 +65,9 @@ pub(crate) fn run(
         (format!("{UNATTENDED_HOLDER}{}", holder::host()), Webhook::from_environment());
     let run = RunOptions { auto_approve: true, json: options.json, lock: options.lock };
     let result = Terminal::new(&run, screen).drive(&world, async |reconciler| {
+        if target == Target::Sandbox {
+            wait(reconciler.world, SANDBOX_INTERVAL).await;
+        }
         let reconciler = Reconciler { holder: &holder, ..reconciler };
         let notifier = webhook.as_ref().map(|it| it as &dyn Notifier);
         UnattendedRun {
@@ -63,6 +75,7 @@ pub(crate) fn run(
             namespace: &namespace,
             stack: &stack,
             target: &target,
+            invocation: &invocation,
             notifier,
             is_scheduled: options.stack.name.is_some(),
         }
@@ -73,6 +86,7 @@ pub(crate) fn run(
         UnattendedError::NotInstalled(_) => not_installed(&error.to_string(), &invocation),
         UnattendedError::Records(why) => CommandError::without_help(why),
     })?;
+    let summary = invocation.expand_commands(&summary);
     let attention: Vec<String> =
         attention.iter().map(|it| invocation.expand_commands(it)).collect();
     if options.json {
@@ -84,6 +98,13 @@ pub(crate) fn run(
             .for_each(|it| screen.line(&render::text::wrap(it, "Needs attention: ", "  ")));
     }
     Ok(if attention.is_empty() { Exit::Success } else { Exit::Changes })
+}
+
+async fn wait(world: &dyn World, duration: Duration) {
+    let end = world.elapsed() + duration;
+    while world.elapsed() < end {
+        world.wait_for_change(&ReadScope::default(), end.saturating_sub(world.elapsed())).await;
+    }
 }
 
 fn not_installed(message: &str, invocation: &Invocation) -> CommandError {

@@ -132,6 +132,7 @@ pub(super) async fn unattended(reconciler: Reconciler<'_>, inbox: &Inbox) -> Una
         namespace: "tsdb",
         stack: "plant",
         target: &Target::Sandbox,
+        invocation: &Default::default(),
         notifier: Some(inbox),
         is_scheduled: true,
     };

@@ -80,6 +80,7 @@ impl UnattendedRun<'_> {
             }
         })
         .await?;
+        let request = ReconcileRequest { invocation: self.invocation, ..request };
         let problems = RefCell::new(Vec::new());
         let on_event = |event: ReconcileEvent<'_>| {
             problems.borrow_mut().extend(event.problems());

@@ -16,7 +16,11 @@ pub fn text(status: &UnattendedStatus, invocation: &Invocation) -> String {
         lines.push(format!("Paused since {} by {}{reason}", format_time(pause.since), pause.actor));
     }
     lines.push(match &status.control.heartbeat {
-        Some(last) => format!("Last run: {}. {}", format_time(last.at), last.summary),
+        Some(last) => format!(
+            "Last run: {}. {}",
+            format_time(last.at),
+            invocation.expand_commands(&last.summary)
+        ),
         None => "Last run: none yet".to_owned(),
     });
     lines.extend(status.next_run.map(|at| format!("Next run: {}", format_time(at))));
@@ -41,7 +45,7 @@ pub fn json(status: &UnattendedStatus, invocation: &Invocation) -> Value {
         .map(|(work, name, at)| json!({ "work": work, "backup": name, "at": format_time(*at) }));
     json!({
         "paused": status.control.pause.as_ref().map(|it| json!({ "by": it.actor, "since": format_time(it.since), "reason": it.reason })),
-        "last_run": status.control.heartbeat.as_ref().map(|it| json!({ "at": format_time(it.at), "summary": it.summary })),
+        "last_run": status.control.heartbeat.as_ref().map(|it| json!({ "at": format_time(it.at), "summary": invocation.expand_commands(&it.summary) })),
         "next_run": status.next_run.map(format_time),
         "scheduled": Vec::from_iter(scheduled),
         "attention": Vec::from_iter(attention),
