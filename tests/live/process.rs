@@ -89,7 +89,7 @@ impl Process {
         Run { code, text: self.text() }
     }
 
-    fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         fs::read_to_string(self.output.path()).expect("text")
     }
 }

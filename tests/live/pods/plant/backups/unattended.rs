@@ -37,7 +37,10 @@ fn real_database_runs_unattended() {
 
     plant.edit("role = \"mixed\"\nnodes = 3", "role = \"mixed\"\nnodes = 2");
     let (kill_handle, drain) = plant.start(&["apply", "--auto-approve"]);
-    drain.wait_for_output("is still moving");
+    drain.wait_for_output("Impact:");
+    // IoTDB chooses the DataNodes of each region, and may have left the last DataNode empty.
+    let is_empty = drain.text().contains("No data will move");
+    drain.wait_for_output(if is_empty { ": started" } else { "is still moving" });
     kill_handle.kill();
     drain.wait();
     plant.log_step("killed while a DataNode leaves");
