@@ -95,6 +95,14 @@ pub trait World {
     fn elapsed(&self) -> Duration;
 }
 
+/// Waits for `duration` on the world's clock.
+pub async fn pause(world: &dyn World, duration: Duration) {
+    let end = world.elapsed() + duration;
+    while world.elapsed() < end {
+        world.wait_for_change(&ReadScope::default(), end.saturating_sub(world.elapsed())).await;
+    }
+}
+
 /// The data that a completed plan step returns. Only the result of a backup step is printed, and nothing is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepOutput {

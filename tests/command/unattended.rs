@@ -5,6 +5,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 
 use serde_json::{Value, json};
+use tsinfra::render::text::unwrap_lines;
 
 use super::golden::check;
 use super::{err, folder, out, program, stack};
@@ -137,6 +138,39 @@ fn runs_advance_the_sandbox_to_a_backup_and_name_the_stack_file_in_its_fix() {
     let failed = runs.find(|it| it.contains("failed")).expect("a backup within an hour");
     assert!(failed.contains("`tsinfra backup stack.toml nightly"), "{failed}");
     assert!(!failed.contains("STACK"), "{failed}");
+}
+
+#[test]
+fn sandbox_run_advances_the_clock_by_the_stacks_interval() {
+    let site = Site::new(&UNATTENDED.replace("notify = ", "every = \"2h\"\nnotify = "));
+    let [first, second] = [(); 2].map(|()| {
+        site.run("unattended", 0);
+        let status = site.json("status --json");
+        let at = status["unattended"]["last_run"]["at"].as_str().expect("a time");
+        at.parse::<jiff::Timestamp>().expect("a timestamp").as_second()
+    });
+    assert_eq!((second - first) / 60, 120);
+}
+
+#[test]
+fn status_names_the_stack_file_in_the_summary_of_a_run_without_one() {
+    let site = Site::new(&UNATTENDED.replace("notify = ", "every = \"24h\"\n# notify = "));
+    site.run("sandbox fail repository", 0);
+    site.run("unattended --name quickstart --sandbox", 0);
+    let text = unwrap_lines(&site.tail("status", 0, "Last run"));
+    let json = site.json("status --json")["unattended"]["last_run"]["summary"].to_string();
+    for summary in [text.lines().next().expect("a line"), &json] {
+        assert!(summary.contains("`tsinfra backup stack.toml nightly"), "{summary}");
+    }
+}
+
+#[test]
+fn status_shows_no_next_backup_of_a_stopped_cluster() {
+    let site = Site::new(UNATTENDED);
+    let scheduled = || site.json("status --json")["unattended"]["scheduled"].clone();
+    assert_eq!(scheduled()[0]["backup"], "nightly");
+    site.run("stop --auto-approve", 0);
+    assert_eq!(scheduled(), json!([]));
 }
 
 #[test]

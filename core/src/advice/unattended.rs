@@ -61,11 +61,14 @@ impl UnattendedStatus {
             });
             let silent = now.saturating_sub(last).max(0).unsigned_abs();
             let schedules = stack.backups.values().flat_map(|it| {
-                [(Repair::Backup, &it.schedule, &it.name), (Repair::Drill, &it.drill, &it.name)]
+                // A stopped cluster takes no backups. A drill needs only the repository.
+                let is_up = observed.shutdown(name, &it.cluster).is_none();
+                let backups = it.schedule.as_ref().filter(|_| is_up);
+                [(Repair::Backup, backups, &it.name), (Repair::Drill, it.drill.as_ref(), &it.name)]
             });
             let scheduled = schedules.filter_map(|(repair, schedule, backup)| {
                 let key = Control::schedule_key(repair, backup);
-                let at = schedule.as_ref()?.next_after(
+                let at = schedule?.next_after(
                     *control.last_done.get(&key).unwrap_or(&installed),
                     &settings.timezone,
                 )?;

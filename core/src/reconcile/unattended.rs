@@ -10,6 +10,7 @@ mod situation;
 mod tasks;
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -20,6 +21,7 @@ use crate::k8s::object::ANNOTATION_STACK_DIGEST;
 use crate::observed::LiveObject;
 use crate::plan::invocation::Invocation;
 use crate::stack::{Stack, Target};
+use crate::world::pause;
 use crate::world::records::StackRecords;
 use findings::{Cause, Causes};
 use situation::{Installation, Situation, Skip};
@@ -74,11 +76,23 @@ impl UnattendedRun<'_> {
         StackRecords { world: self.reconciler.world, namespace: self.namespace, stack: self.stack }
     }
 
-    pub async fn run(&self) -> Result<UnattendedReport, UnattendedError> {
+    async fn cron_job(&self) -> Result<LiveObject, UnattendedError> {
         let key = cron_job_key(self.namespace, self.stack);
         let [cron_job] =
             self.records().get([key.clone()]).await.map_err(UnattendedError::Records)?;
-        let cron_job = cron_job.ok_or_else(|| UnattendedError::NotInstalled(key.to_string()))?;
+        cron_job.ok_or_else(|| UnattendedError::NotInstalled(key.to_string()))
+    }
+
+    /// Waits for the time between two scheduled runs. [`Self::run`] reports a stored stack that is unusable.
+    pub async fn wait_one_interval(&self) -> Result<(), UnattendedError> {
+        if let Ok(Installation { settings, .. }) = self.installation(&self.cron_job().await?) {
+            pause(self.reconciler.world, Duration::from_secs(settings.every_seconds)).await;
+        }
+        Ok(())
+    }
+
+    pub async fn run(&self) -> Result<UnattendedReport, UnattendedError> {
+        let cron_job = self.cron_job().await?;
         let mut notes = RunNotes::default();
         let checked = match self.installation(&cron_job) {
             Ok(installation) => self.work(&installation, &mut notes).await,

@@ -8,7 +8,7 @@ use crate::desired::Desired;
 use crate::k8s::object::ObjectKey;
 use crate::observed::replication::holders;
 use crate::observed::{Observed, ReadScope};
-use crate::world::{ReadError, World};
+use crate::world::{ReadError, World, pause};
 
 /// The pause between two reads of the replication metrics, to distinguish a stalled sender from one that is assembling a batch.
 const CONFIRMATION: Duration = Duration::from_secs(2);
@@ -45,11 +45,4 @@ pub async fn read(
     }
     observed.metrics = metrics;
     Ok(())
-}
-
-pub(super) async fn pause(world: &dyn World, duration: Duration) {
-    let end = world.elapsed() + duration;
-    while world.elapsed() < end {
-        world.wait_for_change(&ReadScope::default(), end.saturating_sub(world.elapsed())).await;
-    }
 }

@@ -7,12 +7,11 @@ use db_engine::drivers::driver;
 use db_engine::engine::host;
 use db_engine::replication::{LinkState, links};
 
-use super::metrics::pause;
 use crate::desired::Desired;
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::observed::replication::{Stream, holders};
 use crate::observed::{Observed, ReadScope};
-use crate::world::{ReadError, World};
+use crate::world::{ReadError, World, pause};
 
 /// How long a peer may take to confirm a write before the lag counts as lasting. A healthy peer needs milliseconds. A restarted
 /// peer usually needs 10 to 30 s.

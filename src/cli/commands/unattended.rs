@@ -5,8 +5,6 @@ mod identity;
 pub(crate) mod pause;
 mod webhook;
 
-use std::time::Duration;
-
 use clap::Args;
 use serde_json::json;
 
@@ -16,19 +14,13 @@ use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
 use crate::cli::{holder, worlds};
 use crate::lock::UNATTENDED_HOLDER;
-use crate::observed::ReadScope;
 use crate::plan::invocation::Invocation;
 use crate::reconcile::Reconciler;
 use crate::reconcile::unattended::{Notifier, UnattendedError, UnattendedReport, UnattendedRun};
 use crate::render;
 use crate::stack::Target;
-use crate::world::World;
 use identity::{StackChoice, StackIdentity};
 use webhook::Webhook;
-
-/// The simulated time before a run in the sandbox. The sandbox's clock stands still between commands, so the lock of a killed
-/// apply would never expire, and no schedule would become due.
-const SANDBOX_INTERVAL: Duration = Duration::from_secs(600);
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -65,12 +57,9 @@ pub(crate) fn run(
         (format!("{UNATTENDED_HOLDER}{}", holder::host()), Webhook::from_environment());
     let run = RunOptions { auto_approve: true, json: options.json, lock: options.lock };
     let result = Terminal::new(&run, screen).drive(&world, async |reconciler| {
-        if target == Target::Sandbox {
-            wait(reconciler.world, SANDBOX_INTERVAL).await;
-        }
         let reconciler = Reconciler { holder: &holder, ..reconciler };
         let notifier = webhook.as_ref().map(|it| it as &dyn Notifier);
-        UnattendedRun {
+        let run = UnattendedRun {
             reconciler,
             namespace: &namespace,
             stack: &stack,
@@ -78,9 +67,13 @@ pub(crate) fn run(
             invocation: &invocation,
             notifier,
             is_scheduled: options.stack.name.is_some(),
+        };
+        // The sandbox's clock stands still between commands, so the lock of a killed apply would never expire, and no schedule
+        // would become due.
+        if target == Target::Sandbox {
+            run.wait_one_interval().await?;
         }
-        .run()
-        .await
+        run.run().await
     })?;
     let UnattendedReport { summary, attention } = result.map_err(|error| match error {
         UnattendedError::NotInstalled(_) => not_installed(&error.to_string(), &invocation),
@@ -98,13 +91,6 @@ pub(crate) fn run(
             .for_each(|it| screen.line(&render::text::wrap(it, "Needs attention: ", "  ")));
     }
     Ok(if attention.is_empty() { Exit::Success } else { Exit::Changes })
-}
-
-async fn wait(world: &dyn World, duration: Duration) {
-    let end = world.elapsed() + duration;
-    while world.elapsed() < end {
-        world.wait_for_change(&ReadScope::default(), end.saturating_sub(world.elapsed())).await;
-    }
 }
 
 fn not_installed(message: &str, invocation: &Invocation) -> CommandError {
