@@ -5,7 +5,6 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 
 use serde_json::{Value, json};
-use tsinfra::render::text::unwrap_lines;
 
 use super::golden::check;
 use super::{err, folder, out, program, stack};
@@ -154,13 +153,15 @@ fn sandbox_run_advances_the_clock_by_the_stacks_interval() {
 
 #[test]
 fn status_names_the_stack_file_in_the_summary_of_a_run_without_one() {
-    let site = Site::new(&UNATTENDED.replace("notify = ", "every = \"24h\"\n# notify = "));
-    site.run("sandbox fail repository", 0);
-    site.run("unattended --name quickstart --sandbox", 0);
-    let text = unwrap_lines(&site.tail("status", 0, "Last run"));
+    let site = Site::new(UNATTENDED);
+    site.run("unattended", 0);
+    // The CronJob has no stack file, so the commands in its summaries have a placeholder.
+    let sandbox = String::from_utf8(site.sandbox()).expect("text");
+    let sandbox = sandbox.replace("Nothing to do.", "Run `tsinfra plan STACK`.");
+    fs::write(site.folder.path().join(".tsinfra/sandbox.json"), sandbox).expect("written");
     let json = site.json("status --json")["unattended"]["last_run"]["summary"].to_string();
-    for summary in [text.lines().next().expect("a line"), &json] {
-        assert!(summary.contains("`tsinfra backup stack.toml nightly"), "{summary}");
+    for summary in [site.tail("status", 0, "Last run"), json] {
+        assert!(summary.contains("Run `tsinfra plan stack.toml`."), "{summary}");
     }
 }
 
