@@ -169,6 +169,8 @@ fn spawn(program: &Path, directory: &Path, log: &Path, flags: &[&str]) -> std::i
         .args(["up", "--dir"])
         .arg(directory)
         .args(flags)
+        // Fewer garbage collections leave more CPU time for the tests.
+        .envs([("GOGC", "400"), ("GOMEMLIMIT", "2GiB")])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(File::create(log)?)

@@ -200,7 +200,7 @@ impl Shared {
     /// Whether the pod with this IP accepts statements, or `None` if the IP is not a member's.
     pub(crate) fn serves(&self, ip: IpAddr) -> Option<bool> {
         if !self.polls_slowly.load(Ordering::Relaxed) {
-            self.polls.catch_up();
+            self.polls.catch_up(ip);
         }
         let state = self.state();
         let (cluster_key, address) = state.members.get(&ip)?;

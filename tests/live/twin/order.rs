@@ -15,9 +15,9 @@ pub(super) struct NewPods(BTreeMap<String, Option<Instant>>);
 impl NewPods {
     pub(super) fn update(&mut self, pods: &[Value]) {
         let now = Instant::now();
-        let known = |uid: &str| self.0.get(uid).copied().unwrap_or(Some(now));
-        let seen = pods.iter().map(uid).map(|uid| (uid.to_owned(), known(uid))).collect();
-        self.0 = seen;
+        for pod in pods {
+            self.0.entry(uid(pod).to_owned()).or_insert(Some(now));
+        }
     }
 
     /// Marks a process as started, so that pods that appear later cannot delay it.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use db_engine::simulated::{DatabaseProcess, ProcessKind};
 use hyper::Request;
@@ -16,6 +16,7 @@ use super::Shared;
 use super::environment::{self, Sources};
 use super::order::NewPods;
 
+/// The pause between two polls of all namespaces.
 const PERIOD: Duration = Duration::from_millis(250);
 /// See `Twin::poll_slowly`.
 const LONG_PERIOD: Duration = Duration::from_secs(2);
@@ -30,6 +31,25 @@ pub(crate) struct TwinObservation {
     pub(crate) ready: Vec<TwinMember>,
     /// The namespace and name of every PVC.
     pub(crate) claims: BTreeSet<(String, String)>,
+}
+
+impl TwinObservation {
+    /// The namespaces of the members with these IPs. `None` unless each IP belongs to exactly one member, because IPs are reused.
+    fn namespaces(&self, ips: &BTreeSet<IpAddr>) -> Option<BTreeSet<String>> {
+        let namespace = |ip: &IpAddr| {
+            let mut members = self.ready.iter().filter(|member| member.ip == *ip);
+            let first = members.next().filter(|_| members.next().is_none())?;
+            Some(first.cluster_key.0.clone())
+        };
+        ips.iter().map(namespace).collect()
+    }
+
+    fn replace(&mut self, namespace: &str, newer: Self) {
+        self.ready.retain(|member| member.cluster_key.0 != namespace);
+        self.ready.extend(newer.ready);
+        self.claims.retain(|(it, _)| it != namespace);
+        self.claims.extend(newer.claims);
+    }
 }
 
 /// A database process in a pod.
@@ -49,20 +69,44 @@ pub(crate) fn poll(kubeconfig: &Path, shared: &Shared) {
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let client = client(kubeconfig).await;
-        let mut new_pods = NewPods::default();
+        let (mut observed, mut new_pods) = (TwinObservation::default(), NewPods::default());
+        let mut next_full_poll = Instant::now();
         while !shared.is_stopped() {
-            let number = shared.polls.begin();
-            if !shared.is_paused.load(Ordering::Relaxed)
-                && let Some(observed) = observe(&client, &mut new_pods).await
-            {
+            let (number, queried) = shared.polls.begin();
+            let is_paused = shared.is_paused.load(Ordering::Relaxed);
+            let is_enough = Instant::now() < next_full_poll
+                && (is_paused
+                    || refresh(&client, &mut new_pods, &mut observed, &queried).await.is_some());
+            if !is_enough {
+                if !is_paused && let Some(all) = observe(&client, &mut new_pods, "/api/v1").await {
+                    observed = all;
+                }
+                let is_slow = shared.polls_slowly.load(Ordering::Relaxed);
+                next_full_poll = Instant::now() + if is_slow { LONG_PERIOD } else { PERIOD };
+            }
+            if !is_paused {
                 shared.update(&observed);
             }
             shared.polls.end(number);
-            let period =
-                if shared.polls_slowly.load(Ordering::Relaxed) { LONG_PERIOD } else { PERIOD };
-            let _ = tokio::time::timeout(period, shared.polls.requested()).await;
+            let _ = tokio::time::timeout_at(next_full_poll.into(), shared.polls.requested()).await;
         }
     });
+}
+
+/// Reads only the namespaces of the queried pods, because the tests share the control plane. Returns `None` if a pod may be in
+/// another namespace.
+async fn refresh(
+    client: &Client,
+    new_pods: &mut NewPods,
+    observed: &mut TwinObservation,
+    queried: &BTreeSet<IpAddr>,
+) -> Option<()> {
+    let namespaces = observed.namespaces(queried)?;
+    for namespace in &namespaces {
+        let scope = format!("/api/v1/namespaces/{namespace}");
+        observed.replace(namespace, observe(client, new_pods, &scope).await?);
+    }
+    (observed.namespaces(queried)? == namespaces).then_some(())
 }
 
 async fn client(kubeconfig: &Path) -> Client {
@@ -71,20 +115,22 @@ async fn client(kubeconfig: &Path) -> Client {
     Client::try_from(config.expect("a configuration")).expect("a client")
 }
 
-async fn observe(client: &Client, new_pods: &mut NewPods) -> Option<TwinObservation> {
+/// `scope` is the API path of one namespace or of all.
+async fn observe(client: &Client, new_pods: &mut NewPods, scope: &str) -> Option<TwinObservation> {
     let mut observed = TwinObservation::default();
     let (mut uid_of, mut sources) = (BTreeMap::new(), Sources::default());
-    for secret in items(client, "/api/v1/secrets?resourceVersion=0").await? {
+    for secret in items(client, &format!("{scope}/secrets?resourceVersion=0")).await? {
         let text = |name: &str| secret["metadata"][name].as_str().unwrap_or_default().to_owned();
         sources.secrets.insert((text("namespace"), text("name")), secret["data"].clone());
     }
-    for claim in items(client, "/api/v1/persistentvolumeclaims?resourceVersion=0").await? {
+    for claim in items(client, &format!("{scope}/persistentvolumeclaims?resourceVersion=0")).await?
+    {
         let text = |name: &str| claim["metadata"][name].as_str().unwrap_or_default().to_owned();
         let name = (text("namespace"), text("name"));
         observed.claims.insert(name.clone());
         uid_of.insert(name, text("uid"));
     }
-    let pods = items(client, "/api/v1/pods?resourceVersion=0").await?;
+    let pods = items(client, &format!("{scope}/pods?resourceVersion=0")).await?;
     // Stacks keep their state in large ConfigMaps, so list only those that a pod reads.
     for (namespace, name) in pods.iter().flat_map(environment::config_maps).collect::<BTreeSet<_>>()
     {

@@ -1,6 +1,8 @@
 //! Synchronizes queries with the twin's polls of the API server. A client has already observed the pods, so it must not get a
 //! response from an older state.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -21,14 +23,16 @@ pub(super) struct Polls {
 struct PollCounters {
     started: u64,
     ended: u64,
+    /// The pod IPs of the queries that wait for the next poll.
+    queried: BTreeSet<IpAddr>,
 }
 
 impl Polls {
-    /// Starts a poll and returns its sequence number.
-    pub(super) fn begin(&self) -> u64 {
+    /// Starts a poll and returns its sequence number, with the pod IPs that it must cover.
+    pub(super) fn begin(&self) -> (u64, BTreeSet<IpAddr>) {
         let mut counters = self.counters();
         counters.started += 1;
-        counters.started
+        (counters.started, std::mem::take(&mut counters.queried))
     }
 
     /// Ends a poll, whether or not it succeeded.
@@ -42,9 +46,10 @@ impl Polls {
         self.requested.notified().await;
     }
 
-    /// Waits for a poll that starts after this call. Returns immediately if polling has never started.
-    pub(super) fn catch_up(&self) {
-        let counters = self.counters();
+    /// Waits for a poll of the pod with this IP that starts after this call. Returns immediately if polling has never started.
+    pub(super) fn catch_up(&self, ip: IpAddr) {
+        let mut counters = self.counters();
+        counters.queried.insert(ip);
         let due = counters.started + 1;
         if due > 1 {
             self.requested.notify_one();
