@@ -23,7 +23,7 @@ use crate::observed::{LiveObject, Observed};
 use crate::stack::Cluster;
 
 /// The current revision of tsinfra's pod templates. Raise it with any change that alters the template of an unchanged stack.
-const REVISION: &str = "3";
+const REVISION: &str = "4";
 
 /// The container fields that only tsinfra and `pod.patch` determine. A changed patch also changes an annotation.
 const REVISED_FIELDS: [&str; 7] = [

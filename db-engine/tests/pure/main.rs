@@ -32,6 +32,7 @@ mod rest;
 mod rounds;
 mod idle;
 mod info;
+mod interrupted_join;
 mod separate;
 mod sim;
 mod simulated;

@@ -2,6 +2,7 @@
 //! continuously.
 
 mod backups;
+mod consensus;
 mod fixes;
 mod import;
 mod zones;
@@ -147,8 +148,7 @@ impl PodFixture {
         run
     }
 
-    /// Runs `tsinfra apply`. A CPU-starved ConfigNode may never join, because IoTDB allows 10 s at its first start. In that case
-    /// this runs the `replace` that tsinfra suggests.
+    /// Runs `tsinfra apply`. If a CPU-starved ConfigNode never joins, this runs the `replace` that tsinfra suggests.
     pub(crate) fn apply(&self, what: &str) -> Run {
         let apply = ["apply", "--auto-approve"];
         let run = self.run_unblocking(&apply);
@@ -262,7 +262,7 @@ impl PodFixture {
     fn diagnosis(&self) -> String {
         let last_error = self.writer.as_ref().map(Writer::last_error).unwrap_or_default();
         let status = self.start(&["status"]).1.wait().text;
-        format!("the client's last error: {last_error}\n{status}")
+        format!("the client's last error: {last_error}\n{status}{}", self.config_node_milestones())
     }
 
     /// The first rows, except for those that were in flight when a node was lost.

@@ -12,7 +12,7 @@
 
 use crate::cluster::Role;
 use crate::iotdb::releases::IotdbRelease;
-use crate::iotdb::{compute, unclean_stop};
+use crate::iotdb::{compute, interrupted_join, unclean_stop};
 
 const ENTRYPOINT: &str = "/iotdb/sbin/entrypoint.sh";
 
@@ -47,14 +47,15 @@ pub(super) fn command(
     // Older releases have several configuration files, whose keys the vendor's script finds in place.
     let settings = release.has_single_config_file.then_some(WRITE_SETTINGS);
     let status = (role == Role::Compute).then_some(compute::SET_STATUS);
+    let rejoin = (role == Role::Control).then(|| interrupted_join::script("/iotdb"));
     let run = if records_stops {
         unclean_stop::script()
     } else {
         format!("exec {ENTRYPOINT} {argument}")
     };
     let key_store = serves_tls.then_some(super::tls::BUILD_KEY_STORE);
-    let parts: Vec<&str> =
-        key_store.into_iter().chain(settings).chain(status).chain([run.as_str()]).collect();
+    let parts = [key_store, settings, status, rejoin.as_deref(), Some(&run)];
+    let parts: Vec<&str> = parts.into_iter().flatten().collect();
     let script = parts.join("\n");
     let program = match parts.len() == 1 && !records_stops {
         true => vec![ENTRYPOINT, argument],

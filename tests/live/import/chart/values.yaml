@@ -6,7 +6,7 @@ settings:
   default_data_region_group_num_per_database: "1"
   wal_buffer_size_in_byte: "2097152"
   disk_space_warning_threshold: "0.001"
-  cn_connection_timeout_ms: "10000"
+  cn_connection_timeout_ms: "20000"
 
 confignode: { replicas: 1, storage: 1Gi, memory: 640Mi, heapMiB: 336, directMiB: 112 }
 datanode: { replicas: 3, storage: 10Gi, memory: 1Gi, heapMiB: 624, directMiB: 208 }

@@ -1,0 +1,102 @@
+//! The ConfigNodes' Raft group: a join that is interrupted, and the logs that explain a missing leader.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use super::{CONVERGE_TIMEOUT, NODE_COUNT, PodFixture};
+use crate::process::pause;
+
+/// The log lines that show which ID a ConfigNode has, and which member leads.
+const MILESTONES: [&str; 5] =
+    ["has registered", "joined the cluster", "new leader is", "is ready to work", "tsinfra: "];
+
+/// Kills a new ConfigNode while the leader adds it to the Raft group. The cluster must then survive the loss of that leader.
+#[test]
+#[cfg_attr(not(feature = "pods"), ignore = "needs --features pods")]
+fn real_database_recovers_from_an_interrupted_join() {
+    let mut plant = PodFixture::enter("join");
+    let (_, apply) = plant.start(&["apply", "--auto-approve"]);
+    // The leader adds one ConfigNode at a time.
+    let (started, mut joining) = (Instant::now(), None);
+    while joining.is_none() {
+        assert!(started.elapsed() < CONVERGE_TIMEOUT, "no second join: {}", apply.text());
+        pause(Duration::from_millis(10));
+        let log = plant.log("db-config-0");
+        let second = log.lines().filter(|line| line.contains("Successfully CREATE_PEER")).nth(1);
+        let pods = ["db-config-1", "db-config-2"];
+        joining = pods.into_iter().find(|pod| second.is_some_and(|line| line.contains(pod)));
+    }
+    let joining = joining.expect("a pod");
+    plant.kill_database(joining);
+    let has_joined = plant.log(joining).contains("started and joined the cluster");
+    assert!(!has_joined, "{joining} was killed too late");
+    let run = apply.wait();
+    assert_eq!(run.code, Some(0), "{}\n{}", run.text, plant.config_node_milestones());
+    plant.log_step("created");
+
+    plant.start_writing();
+    plant.eventually("the ID is not corrected", || {
+        let is_corrected = plant.log(joining).contains("tsinfra: changing config_node_id");
+        is_corrected.then_some(()).ok_or_else(String::new)
+    });
+    plant.wait_until_running();
+    plant.power(&format!("off {}", plant.node_of("db-config-0")));
+    // Only a leader lists the members, and only a new one lists the old one as down.
+    plant.eventually("the ConfigNodes have no leader", || {
+        let listed = plant.client.sql(false, "SHOW CONFIGNODES")?.to_string();
+        if listed.contains("Unknown") { Ok(()) } else { Err(listed) }
+    });
+    plant.log_step("another ConfigNode leads");
+}
+
+impl PodFixture {
+    fn directory(&self) -> PathBuf {
+        self.bed.kubeconfig.with_file_name("")
+    }
+
+    /// The output of all ConfigNode containers that a pod has had, read from the nodes' disks.
+    fn log(&self, pod: &str) -> String {
+        let list = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten();
+        let nodes = (1..=NODE_COUNT).map(|node| self.directory().join(format!("worker-{node}")));
+        let prefix = format!("{}_{pod}_", self.name);
+        let pods = nodes.flat_map(|node| list(node.join("var/log/pods")));
+        let pods = pods.filter(|it| it.file_name().to_string_lossy().starts_with(&prefix));
+        let files = pods.flat_map(|it| list(it.path().join("confignode")));
+        let mut files: Vec<PathBuf> = files.map(|it| it.path()).collect();
+        files.sort();
+        files.iter().filter_map(|file| fs::read_to_string(file).ok()).collect()
+    }
+
+    /// The last events of each ConfigNode, for the message of a failed test.
+    pub(super) fn config_node_milestones(&self) -> String {
+        let of_pod = |pod: &str| {
+            let log = self.log(pod);
+            let lines = log.lines().filter(|line| MILESTONES.iter().any(|it| line.contains(it)));
+            // A line starts with the container runtime's timestamp, stream and flag.
+            let lines: Vec<&str> = lines.filter_map(|line| line.splitn(4, ' ').nth(3)).collect();
+            format!("{pod}:\n  {}\n", lines[lines.len().saturating_sub(5)..].join("\n  "))
+        };
+        ["db-config-0", "db-config-1", "db-config-2"].map(of_pod).concat()
+    }
+
+    /// Kills the JVM of a pod on this fixture's nodes, as the kernel does if the pod is out of memory.
+    fn kill_database(&self, pod: &str) {
+        let directory = self.directory();
+        let group = directory.file_name().expect("a name").to_string_lossy();
+        let is_database = |process: &PathBuf| {
+            let has = |file: &str, text: &str| {
+                fs::read_to_string(process.join(file)).is_ok_and(|it| it.contains(text))
+            };
+            has("comm", "java")
+                && has("cgroup", &group)
+                && has("environ", &format!("POD_NAME={pod}\0"))
+        };
+        let mut processes = fs::read_dir("/proc").expect("/proc").flatten().map(|it| it.path());
+        let process = processes.find(is_database).expect("the pod's JVM");
+        let mut kill = Command::new("bash");
+        kill.args(["-c", "kill -KILL $0"]).arg(process.file_name().expect("a PID"));
+        assert!(kill.status().expect("bash starts").success());
+    }
+}
