@@ -5,6 +5,8 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 
 use serde_json::{Value, json};
+use tsinfra::inventory::control::Control;
+use tsinfra::inventory::record::ClusterRecord as _;
 
 use super::golden::check;
 use super::{err, folder, out, program, stack};
@@ -156,9 +158,14 @@ fn status_names_the_stack_file_in_the_summary_of_a_run_without_one() {
     let site = Site::new(UNATTENDED);
     site.run("unattended", 0);
     // The CronJob has no stack file, so the commands in its summaries have a placeholder.
-    let sandbox = String::from_utf8(site.sandbox()).expect("text");
-    let sandbox = sandbox.replace("Nothing to do.", "Run `tsinfra plan STACK`.");
-    fs::write(site.folder.path().join(".tsinfra/sandbox.json"), sandbox).expect("written");
+    let mut sandbox: Value = serde_json::from_slice(&site.sandbox()).expect("JSON");
+    let key = Control::key("quickstart", "quickstart");
+    let stored = &mut sandbox["objects"][key.to_string()]["value"];
+    let mut control = Control::from_config_map(Some(stored)).expect("a record");
+    control.heartbeat.as_mut().expect("a run").summary = "Run `tsinfra plan STACK`.".to_owned();
+    stored["data"] = control.to_config_map(&key, &Value::Null)["data"].take();
+    let path = site.folder.path().join(".tsinfra/sandbox.json");
+    fs::write(path, sandbox.to_string()).expect("written");
     let json = site.json("status --json")["unattended"]["last_run"]["summary"].to_string();
     for summary in [site.tail("status", 0, "Last run"), json] {
         assert!(summary.contains("Run `tsinfra plan stack.toml`."), "{summary}");
