@@ -7,7 +7,6 @@ pub mod databases;
 mod info;
 pub mod decommission;
 pub mod force_remove;
-pub mod interrupted_join;
 pub mod memory;
 mod moves;
 pub mod regions;

@@ -21,6 +21,7 @@
 
 mod access;
 mod import;
+pub mod interrupted_join;
 mod start;
 pub(super) mod tls;
 

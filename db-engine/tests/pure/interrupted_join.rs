@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use db_engine::iotdb::interrupted_join::script;
+use db_engine::iotdb::workload::interrupted_join::script;
 
 const SYSTEM: &str = "data/confignode/system";
 

@@ -10,9 +10,10 @@
 //!
 //! So tsinfra writes the keys itself and removes the variables from the entrypoint's environment.
 
+use super::interrupted_join;
 use crate::cluster::Role;
 use crate::iotdb::releases::IotdbRelease;
-use crate::iotdb::{compute, interrupted_join, unclean_stop};
+use crate::iotdb::{compute, unclean_stop};
 
 const ENTRYPOINT: &str = "/iotdb/sbin/entrypoint.sh";
 
