@@ -13,10 +13,14 @@ use tsinfra::apply::lock_guard::LockRequest;
 use tsinfra::plan::graph::StepGraph;
 use tsinfra::plan::step::{Step, StepId, Until};
 use tsinfra::plan::{Plan, PlanPurpose};
-use tsinfra::rehearsal::forecast::{self, RehearsalRequest};
+use tsinfra::rehearsal::forecast::{
+    RehearsalRequest, {self},
+};
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Stack;
-use tsinfra::survey::{self, PlanRequest};
+use tsinfra::survey::{
+    PlanRequest, {self},
+};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -134,7 +138,7 @@ fn large_stack(members: u32) -> Stack {
     };
     let pools: String = (0..members.div_ceil(POOL_SIZE_MAX)).map(pool).collect();
     let text = format!("{head}{pools}[cluster.demo.expose]{tail}");
-    tsinfra::stack::read("crowd.toml", &text).expect("a stack")
+    tsinfra::language::read("crowd.toml", &text).expect("a stack")
 }
 
 async fn make_plan(world: &Sandbox, stack: &Stack) -> Plan {

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use clap::Parser;
+use tsinfra::language::ReadContext;
+use tsinfra::language::modules::no_fetch;
 use tsinfra::rehearsal::matrix::{TrialOperation, operations};
 use tsinfra::rehearsal::soak::{TrialCase, exhaustive_cases, random_case, run_all};
-use tsinfra::stack::ReadContext;
-use tsinfra::stack::modules::no_fetch;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -53,7 +53,7 @@ fn all_operations() -> Vec<TrialOperation> {
         };
         let surroundings =
             ReadContext { dir: folder.into(), read: &module, fetch: &no_fetch, inputs: Vec::new() };
-        let stack = tsinfra::stack::read_with(&name, &text, &surroundings);
+        let stack = tsinfra::language::read_with(&name, &text, &surroundings);
         let stack = stack.unwrap_or_else(|wrong| panic!("{}", wrong.render(false, 100)));
         runtime().block_on(operations(&name, &stack))
     };

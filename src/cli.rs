@@ -17,10 +17,9 @@ mod worlds;
 
 use std::process::ExitCode;
 
+use args::{Arguments, CliCommand};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, Parser};
-
-use args::{Arguments, CliCommand};
 use exit::{CommandError, Exit};
 use options::ColorChoice;
 use output::screen::Screen;

@@ -1,13 +1,19 @@
 //! tsinfra: declarative infrastructure as code for time-series databases on Kubernetes.
 //!
-//! This library exists for the `tsinfra` binary and its tests. Its Rust items are internal and carry no compatibility
-//! promise: any release may change or remove them.
+//! This library exists for the `tsinfra` binary and its tests. Its Rust items are internal and
+//! carry no compatibility promise: any release may change or remove them.
 //!
-//! The crate holds the two modules that do I/O with the outside, lowest layer first, and re-exports all other modules
-//! from `tsinfra-core` and `tsinfra-sim`.
+//! The crate connects the other crates with each other and with the outside, and re-exports their
+//! modules.
 
-pub use tsinfra_core::*;
-pub use tsinfra_sim::{rehearsal, sandbox};
+pub use tsinfra_execution::*;
+pub use tsinfra_language as language;
+pub use tsinfra_model::*;
+pub use tsinfra_planning::*;
+pub use tsinfra_presentation::*;
+pub use tsinfra_sim::*;
 
+pub mod import;
+pub mod reconcile;
 pub mod live;
 pub mod cli;

@@ -17,14 +17,15 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyper::Method;
-use tokio::sync::OnceCell as AsyncOnceCell;
-
 pub use client::connect::LiveOptions;
+use client::connect::SelectedCluster;
 pub use client::kubeconfig::current_context;
+use client::request::{ApiClient, ApiRequest, BodyKind, percent_encode};
 pub use client::trace::{LogLevel, Trace};
-
+use hyper::Method;
+use read::observe::Observer;
 use serde_json::Value;
+use tokio::sync::OnceCell as AsyncOnceCell;
 
 use crate::backup::request::{DataRequest, DataResponse};
 use crate::inventory::Inventory;
@@ -35,9 +36,6 @@ use crate::plan::step::Action;
 use crate::world::{
     DryRunRequest, DryRunResult, Permission, Permissions, ReadError, StepOutput, World, WriteError,
 };
-use client::connect::SelectedCluster;
-use client::request::{ApiClient, ApiRequest, BodyKind, percent_encode};
-use read::observe::Observer;
 
 /// A real Kubernetes cluster, selected by a kubeconfig. Using it requires a tokio runtime with I/O and timers.
 pub struct LiveWorld {

@@ -20,10 +20,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Instant;
 
+use server::Server;
 use tsinfra::k8s::object::Kind;
 use tsinfra::observed::Observed;
-
-use server::Server;
 
 /// Each cluster has seven objects.
 const CLUSTERS: usize = 71;
@@ -148,7 +147,7 @@ fn write_inputs(dir: &Path, stack: &str) -> std::io::Result<()> {
 }
 
 fn manifests(stack: &str) -> Vec<String> {
-    let stack = tsinfra::stack::read("stack.toml", stack).expect("a stack");
+    let stack = tsinfra::language::read("stack.toml", stack).expect("a stack");
     let objects = tsinfra::desired::build(&stack, &Observed::default()).objects.into_iter();
     let objects = objects.filter(|(key, _)| key.kind != Kind::Namespace);
     objects.map(|(key, object)| format!("---\n# {key}\n{:#}\n", object.manifest)).collect()

@@ -15,7 +15,6 @@ pub use definitions::{
 };
 pub use fingerprint::{Fingerprint, SeriesDigest};
 pub use ranges::TimeRange;
-
 use serde::{Deserialize, Serialize};
 
 use crate::statement::Statement;

@@ -5,9 +5,8 @@ mod clients;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
-
 pub use clients::{ClientProtocol, ClientSpec};
+use serde::{Deserialize, Serialize};
 
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,

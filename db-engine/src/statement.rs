@@ -2,10 +2,9 @@
 
 mod placeholder;
 
+pub use placeholder::{Parameter, Placeholder};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-pub use placeholder::{Parameter, Placeholder};
 
 /// The text that replaces a password when a statement is shown or stored. The real value is inserted just before sending.
 pub const HIDDEN: &str = "****";

@@ -2,11 +2,10 @@
 
 use clap::{ArgAction, Parser, Subcommand};
 
-use super::commands::maintenance;
 use super::commands::unattended::{history, pause};
 use super::commands::{
-    apply, backup, connect, destroy, eject, graph, import, load, ownership, plan, rehearse, repair,
-    replace, restart, restore, sandbox, status, unattended, unlock,
+    apply, backup, connect, destroy, eject, graph, import, load, maintenance, ownership, plan,
+    rehearse, repair, replace, restart, restore, sandbox, status, unattended, unlock,
 };
 use super::input::verbosity::Verbosity;
 use super::offline::{

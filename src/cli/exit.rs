@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
+use crate::language::StackErrors;
 use crate::reconcile::ReconcileEnd;
-use crate::stack::StackErrors;
 use crate::world::ReadError;
 
 /// An exit code. The numbers are a public interface that `--help` lists.

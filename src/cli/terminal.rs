@@ -10,7 +10,9 @@ use tokio::task::JoinHandle;
 
 use super::exit::{CommandError, Exit};
 use super::input::confirm;
-use super::input::source::{self, StackSource};
+use super::input::source::{
+    StackSource, {self},
+};
 use super::options::{RunOptions, TargetOptions};
 use super::output::delay::report_delays;
 use super::output::plan_output;

@@ -31,28 +31,26 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use connections::MemberConnections;
 use db_engine::drivers::driver;
 use db_engine::engine::{DiagnosisStep, Login, Outage, ResponseError, Topology, TopologyPart};
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::statement::{Answer, Statement};
-use tokio::time::timeout;
-
-use crate::live::client::request::ApiClient;
-use crate::observed::{DatabaseScope, DatabaseView, Objects};
-use crate::world::ReadError;
-
-use connections::MemberConnections;
+pub(crate) use execute::data::access;
+pub(crate) use execute::execute;
 use idle::IdleConnection;
 use login::{LoginCandidates, logins};
 use query_error::{
     MEMBER_TIMEOUT, MEMBERS_MAX, PER_STATEMENT_TIMEOUT, QueryError, summarize_errors, timeout_error,
 };
 use session::{LoginOutcome, Session};
+pub(crate) use tls::secret::read_supplied;
+use tokio::time::timeout;
 use transport::{Transport, transports};
 
-pub(crate) use execute::data::access;
-pub(crate) use execute::execute;
-pub(crate) use tls::secret::read_supplied;
+use crate::live::client::request::ApiClient;
+use crate::observed::{DatabaseScope, DatabaseView, Objects};
+use crate::world::ReadError;
 
 /// How long a reused connection may take to respond before a new one is opened. The time counts toward [`MEMBER_TIMEOUT`].
 const IDLE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -13,7 +13,9 @@ use tokio::time::sleep;
 
 use super::LiveWorld;
 use super::client::request::ApiClient;
-use super::port_forward::{self, is_ready, open_forward};
+use super::port_forward::{
+    is_ready, open_forward, {self},
+};
 use crate::observed::ListRequest;
 use crate::world::ReadError;
 

@@ -17,7 +17,7 @@ use super::{folder, out};
 fn local() -> Stack {
     let text = fs::read_to_string(super::stack("iotdb-local")).unwrap();
     let text = text.replace("kind = \"local\"", "kind = \"local\"\nprepare = \"expect\"");
-    tsinfra::stack::read("local", &text)
+    tsinfra::language::read("local", &text)
         .unwrap_or_else(|errors| panic!("{}", errors.render(false, 100)))
 }
 

@@ -126,5 +126,5 @@ fn import_overwrites_nothing_and_needs_a_namespace() {
     assert!(tsinfra(folder, "import plant.toml -n tsdb", 1).contains("already exists"));
     assert_eq!(fs::read_to_string(folder.join("plant.toml")).expect("the file"), "mine");
     let printed = out(&run(folder, &["import", "-", "-n", "tsdb", "--sandbox", "--name", "plant"]));
-    assert!(tsinfra::stack::read("-", &printed).is_ok(), "{printed}");
+    assert!(tsinfra::language::read("-", &printed).is_ok(), "{printed}");
 }

@@ -32,7 +32,9 @@ fn workspace_crates_can_be_packaged() {
     let packaged = cargo.output().expect("cargo starts");
     assert!(packaged.status.success(), "{}", err(&packaged));
     let version = env!("CARGO_PKG_VERSION");
-    for name in ["tsinfra", "tsinfra-core", "tsinfra-sim", "db-engine"] {
+    let crates = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/crates")).expect("the crates");
+    let crates = crates.flatten().map(|entry| format!("tsinfra-{}", entry.file_name().display()));
+    for name in crates.chain(["tsinfra", "db-engine"].map(String::from)) {
         let package = folder.path().join(format!("package/{name}-{version}.crate"));
         assert!(package.is_file(), "{} is missing", package.display());
     }

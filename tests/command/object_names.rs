@@ -65,7 +65,7 @@ async fn twice_renamed_cluster_keeps_original_object_names() {
     };
     let found = async |text: &str| {
         let world = Sandbox::read_only(&folder.path().join(".tsinfra")).expect("a sandbox");
-        let stack = tsinfra::stack::read("stack.toml", text).expect("a stack");
+        let stack = tsinfra::language::read("stack.toml", text).expect("a stack");
         names::with_original_names(&world, &stack)
             .await
             .expect("the cluster is readable")

@@ -12,7 +12,6 @@ mod tolerance;
 use std::fs;
 
 use serde_json::Value;
-
 use tsinfra::render::text::unwrap_lines;
 
 use super::{err, folder, out, run};

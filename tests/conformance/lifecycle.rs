@@ -126,7 +126,8 @@ impl LifecycleRun<'_> {
     fn write_stack(&self, extra: i64) -> Result<Stack, Error> {
         let text = stacks::text(self.options, self.engine, &self.name, extra);
         std::fs::write(&self.file, &text)?;
-        Ok(tsinfra::stack::read("stack.toml", &text).map_err(|errors| errors.render(false, 100))?)
+        Ok(tsinfra::language::read("stack.toml", &text)
+            .map_err(|errors| errors.render(false, 100))?)
     }
 
     fn command(&self, arguments: &[&str]) -> Command {

@@ -111,7 +111,7 @@ fn read(pairs: &[(&str, &str)], extra: i64) -> Vec<tsinfra::stack::Stack> {
     let options = Options::from_pairs(&[&[("CONTEXT", "lab")], pairs].concat());
     let options = options.expect("valid options").expect("an opt-in");
     let read = |engine| {
-        let stack = tsinfra::stack::read("stack.toml", &text(&options, engine, "run", extra));
+        let stack = tsinfra::language::read("stack.toml", &text(&options, engine, "run", extra));
         stack.unwrap_or_else(|errors| panic!("{}", errors.render(false, 100)))
     };
     options.engines.iter().map(read).collect()

@@ -21,6 +21,7 @@ use db_engine::kaiwudb::dialect::kwdb::CALLS;
 use db_engine::kaiwudb::rpc;
 use db_engine::statement::{Answer, ResultTable, SqlDialect};
 use serde_json::{Value, json};
+use shown::assert_printable;
 use textwrap::core::display_width;
 use tsinfra::apply::{expect, wait};
 use tsinfra::desired::naming::renames;
@@ -29,8 +30,12 @@ use tsinfra::inventory::control::Control;
 use tsinfra::inventory::history::History;
 use tsinfra::inventory::record::ClusterRecord as _;
 use tsinfra::k8s::fields::path::PathElement;
-use tsinfra::k8s::fields::{self, merge};
+use tsinfra::k8s::fields::{
+    merge, {self},
+};
 use tsinfra::k8s::object::{Kind, LABEL_STACK, ObjectKey};
+use tsinfra::language::modules::{ExternalInput, no_fetch};
+use tsinfra::language::{ReadContext, StackErrors};
 use tsinfra::live::parsers;
 use tsinfra::lock::{LeaseObserver, LockAvailability, StackLock};
 use tsinfra::observed::{DatabaseView, LiveObject, Observed};
@@ -40,14 +45,13 @@ use tsinfra::planner::input::{PlanInput, Previewed};
 use tsinfra::planner::model::Model;
 use tsinfra::render::paint::Paint;
 use tsinfra::render::text::wrap;
-use tsinfra::render::{self, status};
-use tsinfra::stack::modules::{ExternalInput, no_fetch};
+use tsinfra::render::{
+    status, {self},
+};
 use tsinfra::stack::quantity::Quantity;
-use tsinfra::stack::{self, ReadContext, Stack, StackErrors, duration};
+use tsinfra::stack::{Stack, duration};
 use tsinfra::world::Preview;
-use tsinfra::{desired, planner, sealed};
-
-use shown::assert_printable;
+use tsinfra::{desired, language, planner, sealed};
 
 /// A target's name and function.
 pub(crate) type Target = (&'static str, fn(&[u8]));
@@ -80,12 +84,12 @@ pub(crate) fn run(name: &str, bytes: &[u8]) {
 pub(crate) const QUICKSTART: &str = include_str!("../../stacks/quickstart.toml");
 
 pub(crate) fn quickstart() -> Stack {
-    stack::read("quickstart.toml", QUICKSTART).expect("a valid stack")
+    language::read("quickstart.toml", QUICKSTART).expect("a valid stack")
 }
 
 /// A stack file: every error has a valid span and fits the line width, and an accepted stack can be planned.
 fn stack_text(bytes: &[u8]) {
-    let errors = match stack::read_bytes("stack.toml", bytes) {
+    let errors = match language::read_bytes("stack.toml", bytes) {
         Ok(stack) => return check_accepted(&stack),
         Err(errors) => errors,
     };
@@ -127,7 +131,7 @@ pub(crate) fn with_modules(text: &str, inputs: Vec<ExternalInput>) -> Result<Sta
         let text = files.get(path).map(|text| (*text).to_owned());
         text.ok_or_else(|| format!("there is no file {}", path.display()))
     };
-    stack::read_with(
+    language::read_with(
         "stack.toml",
         stack,
         &ReadContext { dir: PathBuf::new(), read: &read, fetch: &no_fetch, inputs },

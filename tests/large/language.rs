@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use tsinfra::stack::modules::no_fetch;
-use tsinfra::stack::{self, ReadContext};
+use tsinfra::language;
+use tsinfra::language::ReadContext;
+use tsinfra::language::modules::no_fetch;
 
 use super::{CostMeter, assert_linear_growth, stacks};
 
@@ -17,7 +18,7 @@ fn read(more: &str, module: &str) -> CostMeter {
         ReadContext { dir: PathBuf::new(), read: &file, fetch: &no_fetch, inputs: Vec::new() };
     let mut meter = CostMeter::new();
     let stack =
-        meter.measure("read", async |_| stack::read_with("stack.toml", &text, &surroundings));
+        meter.measure("read", async |_| language::read_with("stack.toml", &text, &surroundings));
     stack.unwrap_or_else(|errors| panic!("{}", errors.render(false, 100)));
     meter
 }

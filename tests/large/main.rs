@@ -14,8 +14,10 @@ use tsinfra::apply::{self};
 use tsinfra::plan::{Plan, PlanPurpose};
 use tsinfra::render;
 use tsinfra::sandbox::{Load, Prerequisites, Sandbox};
-use tsinfra::stack::{self, Stack};
-use tsinfra::survey::{self, PlanRequest};
+use tsinfra::stack::Stack;
+use tsinfra::survey::{
+    PlanRequest, {self},
+};
 
 /// A sandbox, and the allocations of each operation on it.
 struct CostMeter {
@@ -39,7 +41,7 @@ impl CostMeter {
     }
 
     fn read(&mut self, text: &str) -> Stack {
-        let stack = self.measure("read", async |_| stack::read("large.toml", text));
+        let stack = self.measure("read", async |_| tsinfra::language::read("large.toml", text));
         let stack = stack.unwrap_or_else(|errors| panic!("{}", errors.render(false, 100)));
         self.world.add_prerequisites(&Prerequisites::for_stack(&stack));
         stack

@@ -7,12 +7,14 @@ use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
 use db_engine::statement::Statement;
 use serde_json::{Value, json};
+use tsinfra::import::{
+    ImportError, ImportRequest, Imported, {self},
+};
 use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::observed::foreign;
 use tsinfra::plan::step::Action;
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Target;
-use tsinfra::survey::import::{self, ImportError, ImportRequest, Imported};
 use tsinfra::world::World;
 
 pub(crate) const LAYOUTS: [(&str, &str); 5] = [

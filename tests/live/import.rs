@@ -6,10 +6,10 @@ pub(crate) mod tools;
 use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
 use serde_json::{Value, json};
-
-use crate::stage::TestEnv;
 use site::Site;
 use tools::RELEASE;
+
+use crate::stage::TestEnv;
 
 /// The commands that return an ejected cluster to Helm, if no member has restarted since the takeover.
 const WAY_BACK: [&str; 6] = [

@@ -8,21 +8,21 @@ mod tdengine;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kaiwudb::nodes;
+use maintenance::{stopping, vacating};
 use serde_json::json;
+use storage::{exchanging, expanding, freeing, prepared, recycled, replaced, retaining, returning};
+use tdengine::dnodes;
 use tsinfra::k8s::object::{
     ANNOTATION_DATABASE, ANNOTATION_MEMBER, Kind, LABEL_STACK, Labels, ObjectKey,
 };
 use tsinfra::observed::{ListRequest, LiveObject, ReadScope};
+use two_volumes::apart;
 
 use crate::kubernetes::KubernetesEnv;
 use crate::sandbox::SandboxEnv;
 use crate::stage::{DriverBehavior, IN_USE, TestEnv};
 use crate::transcript::Transcript;
-use kaiwudb::nodes;
-use maintenance::{stopping, vacating};
-use storage::{exchanging, expanding, freeing, prepared, recycled, replaced, retaining, returning};
-use tdengine::dnodes;
-use two_volumes::apart;
 
 type Scenario = fn(&dyn TestEnv, &mut Transcript<'_>);
 

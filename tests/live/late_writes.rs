@@ -9,7 +9,9 @@ use tsinfra::observed::{ObjectVersion, Observed, ReadScope};
 use tsinfra::plan::step::Action;
 use tsinfra::world::{World, WriteError};
 
-use crate::kubernetes::{self, KubernetesEnv};
+use crate::kubernetes::{
+    KubernetesEnv, {self},
+};
 use crate::large;
 
 /// A delayed write must not re-create a destroyed stack's lock. The `resourceVersion` alone does not prevent that.
@@ -47,7 +49,7 @@ fn create_does_not_overwrite() {
     stage.create("/api/v1/namespaces", &json!({ "metadata": { "name": "twice" } }));
     let (runtime, world) = (kubernetes::runtime(), stage.world());
     let text = large::clusters(1, &[1], 0).replace("\"large\"", "\"twice\"");
-    let stack = tsinfra::stack::read("stack.toml", &text).expect("a stack");
+    let stack = tsinfra::language::read("stack.toml", &text).expect("a stack");
     let objects = tsinfra::desired::build(&stack, &Observed::default()).objects;
     let mut kinds = BTreeSet::new();
     for (object, desired) in objects.into_iter().filter(|(key, _)| key.kind != Kind::Namespace) {

@@ -5,7 +5,9 @@ use serde_json::json;
 use crate::harness::small_stack;
 use crate::kubernetes::KubernetesEnv;
 use crate::process::pause;
-use crate::stage::{self, Run, TestEnv};
+use crate::stage::{
+    Run, TestEnv, {self},
+};
 
 const KEYS: &str = r#"metrics = { discovery = "pod-monitor", labels = { release = "prometheus" } }
 network_policy.clients = [{ namespace = "ingest" }, { labels = {} }, { cidr = "192.0.2.0/24" }]

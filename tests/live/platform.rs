@@ -10,7 +10,9 @@ use tsinfra::k8s::object::{Kind, LABEL_HOSTNAME, ObjectKey};
 use tsinfra::observed::ReadScope;
 
 use crate::harness::small_stack;
-use crate::kubernetes::{self, KubernetesEnv};
+use crate::kubernetes::{
+    KubernetesEnv, {self},
+};
 use crate::process::{KillHandle, Process, pause};
 use crate::stage::{Run, TestEnv};
 

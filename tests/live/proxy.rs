@@ -16,10 +16,10 @@ use tokio::io::BufReader;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
+use wire::Request;
 
 use crate::process::KillHandle;
 use crate::request_log::{LoggedRequest, RequestLog};
-use wire::Request;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {

@@ -6,7 +6,9 @@ use serde_json::json;
 use tsinfra::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 use tsinfra::observed::{LiveObject, ReadScope};
 
-use crate::kubernetes::{self, KubernetesEnv};
+use crate::kubernetes::{
+    KubernetesEnv, {self},
+};
 use crate::process::pause;
 use crate::stage::TestEnv;
 

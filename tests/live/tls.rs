@@ -8,7 +8,9 @@ use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::observed::ReadScope;
 
 use crate::kubernetes::KubernetesEnv;
-use crate::stage::{self, Run, TestEnv};
+use crate::stage::{
+    Run, TestEnv, {self},
+};
 
 const IOTDB: &str = include_str!("stacks/cloud.toml");
 

@@ -30,11 +30,10 @@ use db_engine::kaiwudb::workload;
 use db_engine::placement::replica_map::Load;
 use db_engine::simulated::Simulated;
 use db_engine::statement::{Answer, Mode, Statement};
-use serde_json::Value;
-use tokio::runtime::{Builder, Handle};
-
 use order::NewPods;
 use pods::{TwinMember, TwinObservation};
+use serde_json::Value;
+use tokio::runtime::{Builder, Handle};
 use watch::{Resource, Watched};
 
 pub(crate) const PORTS: [(EngineKind, u16); 4] = [

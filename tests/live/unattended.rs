@@ -5,7 +5,9 @@ use serde_json::{Value, json};
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::observed::ReadScope;
 
-use crate::kubernetes::{self, KubernetesEnv};
+use crate::kubernetes::{
+    KubernetesEnv, {self},
+};
 use crate::permissions::{is_allowed, write_kubeconfig};
 use crate::stage::{Run, TestEnv};
 

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tsinfra::stack;
-use tsinfra::stack::formatter::{ENTRIES_MAX, FormatError, format_toml};
+use tsinfra::language;
+use tsinfra::language::formatter::{ENTRIES_MAX, FormatError, format_toml};
 
 use crate::structure::files;
 
@@ -25,7 +25,7 @@ fn formatting_is_idempotent_and_preserves_meaning() {
         };
         count += 1;
         assert_eq!(format_toml(&new).as_ref(), Ok(&new), "{shown} changes again");
-        assert_eq!(stack::read("a", &new).ok(), stack::read("a", &text).ok(), "{shown}");
+        assert_eq!(language::read("a", &new).ok(), language::read("a", &text).ok(), "{shown}");
     }
     assert!(count > 50, "{count} files");
 }

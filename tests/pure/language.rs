@@ -4,9 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use tsinfra::language::keys::{
+    KeyEntry, ValueType, {self},
+};
 use tsinfra::plan::rule::Rule;
 use tsinfra::render;
-use tsinfra::stack::language::{self, KeyEntry, ValueType};
 
 use crate::golden_file;
 
@@ -15,7 +17,7 @@ fn root(path: &str) -> PathBuf {
 }
 
 fn entries() -> Vec<KeyEntry> {
-    language::entries(&language::stack())
+    keys::entries(&keys::stack())
 }
 
 fn errors(schema: &Value, text: &str) -> Vec<String> {
@@ -32,9 +34,9 @@ fn errors(schema: &Value, text: &str) -> Vec<String> {
 /// Shipped files reference the schemas that `tsinfra schema` prints, and are valid against them.
 #[test]
 fn shipped_files_match_schema() {
-    let tables = [("stack", language::stack()), ("module", language::module())];
+    let tables = [("stack", keys::stack()), ("module", keys::module())];
     for (kind, tables) in tables {
-        let schema = language::schema(&format!("tsinfra {kind}"), &tables);
+        let schema = keys::schema(&format!("tsinfra {kind}"), &tables);
         let text = serde_json::to_string_pretty(&schema).unwrap() + "\n";
         golden_file::assert_matches(format!("schema/{kind}.json"), &text);
         let files = fs::read_dir(root(if kind == "stack" { "stacks" } else { "modules" })).unwrap();
@@ -56,7 +58,7 @@ fn shipped_files_match_schema() {
 
 #[test]
 fn schema_rejects_typos() {
-    let schema = language::schema("tsinfra stack", &language::stack());
+    let schema = keys::schema("tsinfra stack", &keys::stack());
     let valid = "[stack]\nname = \"plant\"\n[storage.ssd]\nkind = \"csi\"\nclass = \"gp3\"\nreclaim = \"retain\"\n";
     assert!(errors(&schema, valid).is_empty());
     let typos = [
@@ -77,7 +79,7 @@ fn schema_rejects_typos() {
 #[test]
 fn examples_match_schema() {
     for KeyEntry { path, key } in entries().iter().filter(|entry| !entry.key.example.is_empty()) {
-        let schema = language::schema("One key", &[*key]);
+        let schema = keys::schema("One key", &[*key]);
         let text = format!("{} = {}", key.name, key.example);
         assert_eq!(errors(&schema, &text), Vec::<String>::new(), "{}: {text}", path.join("."));
     }
@@ -134,7 +136,7 @@ fn manual_documents_all_keys() {
 
 #[test]
 fn topics_link_to_existing_pages() {
-    for topic in &tsinfra::stack::language::TOPICS {
+    for topic in &tsinfra::language::keys::TOPICS {
         assert!(root(&format!("docs/{}", topic.page)).is_file(), "{}", topic.page);
     }
 }
@@ -158,7 +160,7 @@ fn each_refusal_is_explained() {
 fn keys_are_found_by_name_or_address() {
     let entries = entries();
     let found = |text: &str| -> Vec<String> {
-        language::find_by_path(&entries, text).iter().map(|entry| entry.path.join(".")).collect()
+        keys::find_by_path(&entries, text).iter().map(|entry| entry.path.join(".")).collect()
     };
     let pool = "cluster.NAME.pool.POOL.nodes";
     assert_eq!(found("nodes"), ["storage.TIER.nodes", pool]);
@@ -191,11 +193,11 @@ fn aliases_resolve_to_keys() {
         ("ssl", "tls"),
     ];
     for (word, key) in words {
-        let found = language::find_by_alias(&entries, word);
+        let found = keys::find_by_alias(&entries, word);
         assert!(found.iter().any(|entry| entry.key.name == key), "{word}: {found:#?}");
     }
     for word in ["podDisruptionBudget", "restic", "anti-affinity", "grafana"] {
-        assert!(language::topic(word).is_some(), "{word}");
+        assert!(keys::topic(word).is_some(), "{word}");
     }
 }
 
@@ -216,7 +218,7 @@ fn keys_are_found_by_description() {
         ("image tag", "tag"),
     ];
     for (word, key) in words {
-        let found = language::search(&entries, word);
+        let found = keys::search(&entries, word);
         assert!(found.iter().any(|entry| entry.key.name == key), "{word}: {found:#?}");
         assert!(found.len() < 8, "{word}: {}", found.len());
     }
@@ -249,7 +251,7 @@ fn schema_enums_match_parser() {
         if !set(&mut stack, &path, "no-such-word") {
             continue;
         }
-        let errors = tsinfra::stack::read("all.toml", &toml::to_string(&stack).unwrap());
+        let errors = tsinfra::language::read("all.toml", &toml::to_string(&stack).unwrap());
         let errors = errors.expect_err(key.name);
         let help = errors.all().iter().filter(|it| it.message.contains("no-such-word"));
         let help: String = help.filter_map(|it| it.help.clone()).collect();

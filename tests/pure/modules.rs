@@ -7,8 +7,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tsinfra::stack::modules::ExternalInput;
-use tsinfra::stack::{self, Stack, StackErrors};
+use tsinfra::language;
+use tsinfra::language::StackErrors;
+use tsinfra::language::modules::ExternalInput;
+use tsinfra::stack::{
+    Stack, {self},
+};
 
 use crate::fuzzed::targets::with_modules;
 use crate::golden_file;
@@ -134,7 +138,7 @@ fn module_readmes_are_current() {
     for entry in fs::read_dir(repo_path("modules")).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        let generated = stack::modules::reference_page(
+        let generated = language::modules::reference_page(
             &name,
             &fs::read_to_string(path.join("module.toml")).unwrap(),
         );

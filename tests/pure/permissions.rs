@@ -23,7 +23,7 @@ fn line((target, row): &(RbacResource, PermissionRow)) -> String {
         verbs(row.read),
         verbs(row.dry_run),
         verbs(row.apply),
-        row.when.describe(),
+        tsinfra::desired::rbac::describe_condition(row.when),
         row.why.to_owned(),
     ];
     let cells =

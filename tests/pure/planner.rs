@@ -80,22 +80,27 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use monitored::MonitoredWorld;
 use proptest::prelude::ProptestConfig;
 use serde_json::Value;
 use tsinfra::apply::event::StepEvent;
 use tsinfra::apply::lock_guard::LockRequest;
-use tsinfra::apply::{self, ApplyOutcome};
+use tsinfra::apply::{
+    ApplyOutcome, {self},
+};
 use tsinfra::k8s::object::{Kind, LABEL_STACK, Labels, ObjectKey};
+use tsinfra::language::ReadContext;
+use tsinfra::language::modules::no_fetch;
 use tsinfra::plan::{Plan, PlanPurpose};
-use tsinfra::render;
 use tsinfra::sandbox::{Prerequisites, Sandbox};
-use tsinfra::stack::modules::no_fetch;
-use tsinfra::stack::{self, ReadContext, Stack};
-use tsinfra::survey::{self, PlanRequest};
+use tsinfra::stack::Stack;
+use tsinfra::survey::{
+    PlanRequest, {self},
+};
 use tsinfra::world::World;
+use tsinfra::{language, render};
 
 use crate::config::proptest_config;
-use monitored::MonitoredWorld;
 
 /// Runs a future on one thread, as the commands do.
 fn block_on<T>(future: impl Future<Output = T>) -> T {
@@ -108,7 +113,7 @@ fn stack(text: &str) -> Stack {
     let module = |path: &Path| std::fs::read_to_string(path).map_err(|error| error.to_string());
     let surroundings =
         ReadContext { dir: folder, read: &module, fetch: &no_fetch, inputs: Vec::new() };
-    let stack = stack::read_with("stack.toml", text, &surroundings);
+    let stack = language::read_with("stack.toml", text, &surroundings);
     stack.unwrap_or_else(|errors| panic!("{}", errors.render(false, 100)))
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use tsinfra::language;
 use tsinfra::plan::invocation::Invocation;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::Action;
@@ -14,7 +15,7 @@ use tsinfra::reconcile::{
     ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
 };
 use tsinfra::sandbox::{Prerequisites, Sandbox};
-use tsinfra::stack::{self, Stack};
+use tsinfra::stack::Stack;
 use tsinfra::survey::PlanRequest;
 use tsinfra::world::StepOutput;
 
@@ -23,7 +24,7 @@ const SECOND_DATABASE: &str = "\n[cluster.power.database.second]\nreplica = 3\n"
 /// A TDengine stack that retains its volumes, followed by `extra`.
 fn retaining(extra: &str) -> Stack {
     let text = include_str!("../../stacks/tdengine.toml").replace("= \"delete\"", "= \"retain\"");
-    stack::read("stack.toml", &(text + extra)).unwrap()
+    language::read("stack.toml", &(text + extra)).unwrap()
 }
 
 /// A caller of `reconcile`.

@@ -14,8 +14,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tsinfra::stack::modules::no_fetch;
-use tsinfra::stack::{self, ReadContext, Stack, StackErrors};
+use tsinfra::language;
+use tsinfra::language::modules::no_fetch;
+use tsinfra::language::{ReadContext, StackErrors};
+use tsinfra::stack::Stack;
 
 use crate::golden_file;
 
@@ -56,7 +58,7 @@ fn read_bytes(name: &str, bytes: &[u8]) -> Result<Stack, StackErrors> {
         fetch: &no_fetch,
         inputs: Vec::new(),
     };
-    stack::read_bytes_with(name, bytes, &surroundings)
+    language::read_bytes_with(name, bytes, &surroundings)
 }
 
 fn read(name: &str, text: &str) -> Stack {
@@ -79,7 +81,7 @@ fn invalid_stacks_match_golden_errors() {
     let mut goldens = Vec::new();
     for path in files("tests/pure/stacks/bad", "toml") {
         let bytes = fs::read(&path).expect("a readable file");
-        let errors = stack::read_bytes(&name(&path), &bytes).expect_err(&name(&path));
+        let errors = language::read_bytes(&name(&path), &bytes).expect_err(&name(&path));
         goldens.push((path.with_extension("txt"), errors.render(false, 100)));
     }
     golden_file::assert_all_match(&goldens);
@@ -122,7 +124,7 @@ fn escape_codes_appear_only_with_color() {
 fn errors_wrap_to_terminal_width() {
     for path in files("tests/pure/stacks/bad", "toml") {
         let bytes = fs::read(&path).expect("a readable file");
-        let errors = stack::read_bytes(&name(&path), &bytes).expect_err("broken");
+        let errors = language::read_bytes(&name(&path), &bytes).expect_err("broken");
         for width in [60, 80, 100] {
             for line in errors.render(false, width).lines() {
                 assert!(line.chars().count() <= width, "{} at {width}: {line}", name(&path));
@@ -133,13 +135,13 @@ fn errors_wrap_to_terminal_width() {
 
 #[test]
 fn oversized_file_is_rejected() {
-    let large = "#".repeat(stack::FILE_BYTES_MAX + 1);
+    let large = "#".repeat(language::FILE_BYTES_MAX + 1);
     let rendered = parse_errors(&large).render(false, 100);
     assert!(
         rendered.contains("the file is too large: 1048577 bytes (the limit is 1048576)"),
         "{rendered}"
     );
-    assert!(stack::read_bytes("x.toml", large.as_bytes()).is_err());
+    assert!(language::read_bytes("x.toml", large.as_bytes()).is_err());
 }
 
 #[test]
@@ -268,5 +270,5 @@ fn one_typo_gives_one_error() {
 
 /// Returns the errors of a stack that must be invalid.
 fn parse_errors(text: &str) -> StackErrors {
-    stack::read("stack.toml", text).expect_err("an invalid stack")
+    language::read("stack.toml", text).expect_err("an invalid stack")
 }

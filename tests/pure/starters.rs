@@ -1,8 +1,9 @@
 //! Tests that every stack that `init` writes is valid and can be applied unchanged.
 
 use db_engine::cluster::EngineKind;
+use tsinfra::language::is_dns_label;
 use tsinfra::render::starter::{StarterOptions, VolumeSource, name, text};
-use tsinfra::stack::{Reclaim, Target, is_dns_label};
+use tsinfra::stack::{Reclaim, Target};
 
 use crate::planner::assert_converges;
 
@@ -28,7 +29,7 @@ fn starter_stacks_are_valid_and_apply() {
             let text = text(&starter);
             assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
             assert_converges(&text);
-            let stack = tsinfra::stack::read("plant.toml", &text).expect("a valid stack");
+            let stack = tsinfra::language::read("plant.toml", &text).expect("a valid stack");
             assert_eq!(
                 stack.target,
                 Target::Kubernetes { kubeconfig: None, context: starter.context }

@@ -1,4 +1,4 @@
-//! Unit tests of `tsinfra-core` and `tsinfra-sim`. Inside those crates, they would make Cargo compile each crate twice.
+//! Unit tests of the crates in `crates/`. Inside those crates, they would make Cargo compile each crate twice.
 
 mod invocation;
 mod k8s;

@@ -16,7 +16,9 @@ use tsinfra::reconcile::drill::DrillRequest;
 use tsinfra::reconcile::{
     ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
 };
-use tsinfra::rehearsal::faults::fault::Fault::{self, *};
+use tsinfra::rehearsal::faults::fault::Fault::{
+    *, {self},
+};
 use tsinfra::rehearsal::faults::faulty::FaultyWorld;
 use tsinfra::rehearsal::matrix;
 use tsinfra::rehearsal::trial_context::TrialContext;
@@ -56,7 +58,7 @@ struct Run {
 }
 
 fn read(more: &str) -> Stack {
-    tsinfra::stack::read("stack.toml", &format!("{STACK}{more}")).unwrap()
+    tsinfra::language::read("stack.toml", &format!("{STACK}{more}")).unwrap()
 }
 
 fn run(

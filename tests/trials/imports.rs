@@ -4,14 +4,21 @@
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use tsinfra::apply::{self, lock_guard::LockRequest};
+use tsinfra::apply::lock_guard::LockRequest;
+use tsinfra::apply::{self};
 use tsinfra::plan::PlanPurpose;
 use tsinfra::rehearsal::faults::fault::Fault;
-use tsinfra::rehearsal::matrix::{self, TrialOperation};
+use tsinfra::rehearsal::matrix::{
+    TrialOperation, {self},
+};
 use tsinfra::rehearsal::soak::{exhaustive_cases, random_case, run_all};
-use tsinfra::survey::{self, PlanRequest};
+use tsinfra::survey::{
+    PlanRequest, {self},
+};
 
-use crate::layouts::{self, LAYOUTS, REQUEST};
+use crate::layouts::{
+    LAYOUTS, REQUEST, {self},
+};
 use crate::named_requests::{assert_survives, first};
 use crate::simulated::block_on;
 
@@ -21,7 +28,7 @@ fn operations() -> Vec<TrialOperation> {
         let sandbox = layouts::installed(yaml);
         let imported = layouts::import(&sandbox, &REQUEST).unwrap();
         let (base, consents) = (sandbox.snapshot(), Vec::from_iter(imported.consents));
-        let stack = tsinfra::stack::read(name, &imported.text).unwrap();
+        let stack = tsinfra::language::read(name, &imported.text).unwrap();
         let request = PlanRequest {
             stack: &stack,
             digest: "",

@@ -4,7 +4,9 @@
 use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::plan::PlanPurpose;
 use tsinfra::rehearsal::faults::fault::Fault;
-use tsinfra::rehearsal::matrix::{self, TrialOperation};
+use tsinfra::rehearsal::matrix::{
+    TrialOperation, {self},
+};
 use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
 use tsinfra::sandbox::{Prerequisites, Sandbox, SimCluster};
 use tsinfra::stack::Stack;
@@ -44,7 +46,7 @@ fn with_spare_volume() -> String {
 fn maintenance_survives_faults() {
     let mut operations = Vec::new();
     for (name, text) in STACKS {
-        let stack = tsinfra::stack::read(name, text).unwrap();
+        let stack = tsinfra::language::read(name, text).unwrap();
         let running = block_on(matrix::after_apply(&matrix::initial_world(&stack), &stack));
         let stop = maintenance::stop(&stack, None).unwrap();
         let stopped = block_on(matrix::after_apply(&running, &stop));
@@ -59,7 +61,7 @@ fn maintenance_survives_faults() {
         ("csi", STACKS[0].1.to_owned(), "history-data-0"),
         ("local", with_spare_volume(), "power-data-3"),
     ] {
-        let stack = tsinfra::stack::read(name, &text).unwrap();
+        let stack = tsinfra::language::read(name, &text).unwrap();
         let spare = Sandbox::from_snapshot(matrix::initial_world(&stack));
         let nodes = (1..=5).map(|n| (format!("worker-{n}"), Labels::new())).collect();
         spare.add_prerequisites(&Prerequisites { nodes, ..Prerequisites::default() });

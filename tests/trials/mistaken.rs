@@ -11,21 +11,25 @@ use std::time::Duration;
 
 use serde_json::json;
 use tsinfra::apply::lock_guard::LockRequest;
-use tsinfra::apply::{self, ApplyOutcome};
+use tsinfra::apply::{
+    ApplyOutcome, {self},
+};
 use tsinfra::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra::plan::step::Action;
 use tsinfra::plan::{Plan, PlanPurpose};
 use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::faults::faulty::FaultyWorld;
-use tsinfra::rehearsal::matrix::{self, TrialOperation};
+use tsinfra::rehearsal::matrix::{
+    TrialOperation, {self},
+};
 use tsinfra::rehearsal::trial::Executor;
 use tsinfra::sandbox::{Sandbox, SimCluster};
 use tsinfra::stack::Stack;
 use tsinfra::world::World as _;
+use worlds::{BuggyWorld, WorldBug};
 
 use super::rows::loaded;
 use super::simulated::block_on;
-use worlds::{BuggyWorld, WorldBug};
 
 #[derive(Clone, Copy)]
 struct PlantedBug {
@@ -155,7 +159,7 @@ storage = { tier = "disk", size = "20Gi" }
 "#;
 
 fn read(text: &str) -> Stack {
-    tsinfra::stack::read("pair", text)
+    tsinfra::language::read("pair", text)
         .unwrap_or_else(|problems| panic!("{}", problems.render(false, 100)))
 }
 

@@ -3,7 +3,9 @@
 
 use tsinfra::plan::PlanPurpose;
 use tsinfra::rehearsal::faults::fault::Fault;
-use tsinfra::rehearsal::matrix::{self, TrialOperation};
+use tsinfra::rehearsal::matrix::{
+    TrialOperation, {self},
+};
 use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
 use tsinfra::sandbox::{Load, SimCluster};
 
@@ -36,7 +38,7 @@ fn faults_never_put_rows_at_risk() {
     let mut operations = Vec::new();
     for durability in ["sync", "async"] {
         let text = THREE.replace("version =", &format!("durability = \"{durability}\"\nversion ="));
-        let read = |text: &str| tsinfra::stack::read("stack.toml", text).unwrap();
+        let read = |text: &str| tsinfra::language::read("stack.toml", text).unwrap();
         let base = loaded(
             &block_on(matrix::after_apply(&matrix::initial_world(&read(&text)), &read(&text))),
             "tsdb/history",

@@ -10,7 +10,9 @@ use tsinfra::apply::lock_guard::LockRequest;
 use tsinfra::plan::step::{Action, Until};
 use tsinfra::plan::{Plan, PlanPurpose};
 use tsinfra::rehearsal::faults::faulty::FaultyWorld;
-use tsinfra::rehearsal::matrix::{self, TrialOperation};
+use tsinfra::rehearsal::matrix::{
+    TrialOperation, {self},
+};
 use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
 use tsinfra::rehearsal::trial::{Executor, RealExecutor};
 use tsinfra::sandbox::{Load, Sandbox};
@@ -34,7 +36,7 @@ fn stack(engine: &str, members: u32) -> Stack {
          provisioner = \"sandbox.tsinfra.dev\"\nreclaim = \"delete\"\n[cluster.db]\n{engine}\n\
          pool.data = {{ role = \"mixed\", nodes = {members}, storage = {{ tier = \"disk\", size = \"50Gi\" }} }}"
     );
-    tsinfra::stack::read("plant", &text)
+    tsinfra::language::read("plant", &text)
         .unwrap_or_else(|wrong| panic!("{}", wrong.render(false, 100)))
 }
 

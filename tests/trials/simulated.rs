@@ -12,11 +12,15 @@ use tsinfra::apply::lock_guard::LockRequest;
 use tsinfra::k8s::object::Kind;
 use tsinfra::plan::PlanPurpose;
 use tsinfra::rehearsal::faults::fault::Fault;
-use tsinfra::rehearsal::matrix::{self, TrialOperation, operations};
+use tsinfra::rehearsal::matrix::{
+    TrialOperation, operations, {self},
+};
 use tsinfra::rehearsal::soak::{TrialCase, exhaustive_cases, random_case, run_all};
 use tsinfra::rehearsal::trial::RealExecutor;
 use tsinfra::sandbox::Sandbox;
-use tsinfra::survey::{self, PlanRequest};
+use tsinfra::survey::{
+    PlanRequest, {self},
+};
 
 use crate::named_requests::{
     LOCK_CONFIRMED, LOCK_TAKEN, Request, STATE_SAVED_AGAIN, STEPS_ENDED, assert_survives, first,
@@ -71,7 +75,7 @@ fn operations_without(keys: &[&str]) -> Vec<TrialOperation> {
         for (_, cluster) in file["cluster"].as_table_mut().unwrap().iter_mut() {
             cluster.as_table_mut().unwrap().retain(|key, _| !keys.contains(&key));
         }
-        let stack = tsinfra::stack::read(name, &file.to_string());
+        let stack = tsinfra::language::read(name, &file.to_string());
         let stack = stack.unwrap_or_else(|wrong| panic!("{}", wrong.render(false, 100)));
         block_on(operations(name, &stack))
     };
@@ -95,7 +99,7 @@ fn operations_without(keys: &[&str]) -> Vec<TrialOperation> {
 fn recycled() -> TrialOperation {
     let scrubs = ("kind = \"local\"", "kind = \"local\"\nrecycle = \"scrub\"");
     let text = local(&[scrubs, ("protect     = true", "")]);
-    let stack = tsinfra::stack::read("iotdb-local", &text).unwrap();
+    let stack = tsinfra::language::read("iotdb-local", &text).unwrap();
     block_on(async {
         let created = matrix::after_apply(&matrix::initial_world(&stack), &stack).await;
         let sandbox = Sandbox::from_snapshot(created);

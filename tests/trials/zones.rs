@@ -4,7 +4,9 @@
 use tsinfra::k8s::object::LABEL_ZONE;
 use tsinfra::plan::PlanPurpose;
 use tsinfra::rehearsal::faults::fault::Fault;
-use tsinfra::rehearsal::matrix::{self, TrialOperation};
+use tsinfra::rehearsal::matrix::{
+    TrialOperation, {self},
+};
 use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
 use tsinfra::sandbox::{Prerequisites, Sandbox, SimCluster};
 use tsinfra::stack::Stack;
@@ -27,7 +29,7 @@ fn stack((engine, keys): (&str, &str), members: u32, cpus: u32) -> Stack {
          spread = \"zone\"\n{keys}\n[cluster.db.pool.data]\nrole = \"mixed\"\nnodes = {members}\n\
          storage = {{ tier = \"disk\", size = \"50Gi\" }}\nresources = {{ cpu = \"{cpus}\", memory = \"4Gi\" }}"
     );
-    tsinfra::stack::read("plant", &text)
+    tsinfra::language::read("plant", &text)
         .unwrap_or_else(|wrong| panic!("{}", wrong.render(false, 100)))
 }
 

@@ -6,14 +6,14 @@ pub(crate) mod graph;
 pub(crate) mod judge;
 mod naive;
 
+use contest::{Algorithm, SolveError};
 use db_engine::placement::ReplicaMove;
 use db_engine::placement::fill::{PlacementGoal, fill};
 use db_engine::placement::layout::Layout;
 use db_engine::placement::separation::Separation;
+use judge::{TOLERANCE, TargetShares, score_moves};
 
 use crate::instance::Instance;
-use contest::{Algorithm, SolveError};
-use judge::{TOLERANCE, TargetShares, score_moves};
 
 /// Old members, new members and groups.
 const SIZES: [(u32, u32, u32); 4] =

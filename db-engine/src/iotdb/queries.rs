@@ -6,15 +6,15 @@ mod shows;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::engine::{MemberState, ResponseError, Topology, TopologyMember};
-use crate::iotdb::compute;
-use crate::rows::Rows;
-use crate::statement::{Answer, QuerySpec, Statement};
-
 pub use shows::{
     ALL_TTL, CLUSTER, CLUSTER_DETAILS, CLUSTER_ID, CONFIG_NODES, DATA_NODES, DATABASES,
     DATABASES_DETAILS, REGIONS, TABLE_DATABASES, VARIABLES, VERSION,
 };
+
+use crate::engine::{MemberState, ResponseError, Topology, TopologyMember};
+use crate::iotdb::compute;
+use crate::rows::Rows;
+use crate::statement::{Answer, QuerySpec, Statement};
 
 /// The topology queries. `SHOW CLUSTER` needs a ConfigNode quorum; `SHOW CLUSTERID` and `SHOW VERSION` work without one.
 const TOPOLOGY_QUERIES: [QuerySpec; 4] = [CLUSTER, CLUSTER_ID, VERSION, DATA_NODES];

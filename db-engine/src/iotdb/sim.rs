@@ -21,8 +21,6 @@ mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
 use errors::{
     no_quorum, refused, syntax_error, too_many_rows, unreadable_databases, wrong_endpoint,
 };
@@ -31,6 +29,7 @@ pub use member::{MemberKind, Ports, StartParameters};
 use password::RootPassword;
 use regions::Regions;
 pub use replication::UncopiedRows;
+use serde::{Deserialize, Serialize};
 
 use crate::engine::{self, Login, MemberState, Topology};
 use crate::iotdb::compute::READ_ONLY;

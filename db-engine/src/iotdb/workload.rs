@@ -27,6 +27,8 @@ pub(super) mod tls;
 
 use std::collections::BTreeMap;
 
+pub(super) use access::add_mqtt;
+
 use crate::cluster::{ClusterSpec, Durability, PoolSpec, Role, VolumeContent};
 use crate::engine::{Protocol as _, Replication as _};
 use crate::iotdb::memory::{self, JvmMemory};
@@ -36,8 +38,6 @@ use crate::workload::{
     EnvValue, InitContainer, PersistentDir, Port, Probe, ProbeCheck, VendorImage, Workload,
     escape_env,
 };
-
-pub(super) use access::add_mqtt;
 
 /// The client port of a DataNode (`dn_rpc_port`).
 pub const CLIENT_PORT: u16 = 6667;

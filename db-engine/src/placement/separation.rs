@@ -1,10 +1,10 @@
 //! The valid targets for a replica. A target must not hold the replica's group, and must keep the replicas on separate hosts or
 //! zones.
 
-use crate::placement::to_u32;
 use std::collections::BTreeSet;
 
 use super::layout::{Layout, MoveRole};
+use crate::placement::to_u32;
 
 /// The required separation between the replicas of a group.
 ///

@@ -1,11 +1,11 @@
 //! Computes each member's fair share of bytes: proportional to its weight, and limited by its capacity and by zone separation.
 
-use crate::placement::to_u32;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::layout::{Layout, LayoutMember, MoveRole};
 use super::packing::level::{CappedWeight, WaterLevel};
 use super::separation::{Separation, SeparationRule};
+use crate::placement::to_u32;
 
 /// The largest allowed tolerance, in thousandths of a member's fair share: 1,000 times the share.
 const MAX_TOLERANCE: u32 = 1_000_000;

@@ -11,6 +11,10 @@ mod bound;
 mod pieces;
 mod greedy;
 
+use bound::SplitBound;
+use greedy::{MovePriority, PiecePlacement, PiecePlacer};
+use pieces::{Piece, Pieces};
+
 use super::ReplicaMove;
 use super::certificate::{Certificate, InsufficientCapacity, Optimality};
 use super::fill::{PlacementGoal, fill};
@@ -19,9 +23,6 @@ use super::obstacle::BalanceObstacle;
 use super::separation::SeparationRule;
 use super::shares::{CapacityShortfall, Shares};
 use crate::placement::to_u32;
-use bound::SplitBound;
-use greedy::{MovePriority, PiecePlacement, PiecePlacer};
-use pieces::{Piece, Pieces};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Split {

@@ -26,15 +26,13 @@ mod vgroups;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
 use cluster::TdengineCluster;
 use dnodes::PORT;
 use errors::TdengineError;
 use hosts::{CHECK_MS, DnodeIdentity, Host};
-use statements::TdengineChange;
-
+use serde::{Deserialize, Serialize};
 pub use start::Entrypoint;
+use statements::TdengineChange;
 
 use crate::engine::{self, StopDelay};
 use crate::statement::{Answer, Statement};

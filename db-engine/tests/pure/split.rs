@@ -1,5 +1,7 @@
 //! Properties of group splitting: splits preserve the load, balance the members, and are never unnecessary.
 
+use std::collections::BTreeMap;
+
 use db_engine::placement::certificate::Optimality;
 use db_engine::placement::fill::{PlacementGoal, fill};
 use db_engine::placement::layout::{Group, Layout, LayoutMember, RegionKind, Replica};
@@ -7,7 +9,6 @@ use db_engine::placement::obstacle::BalanceObstacle;
 use db_engine::placement::separation::{Separation, SeparationRule};
 use db_engine::placement::split::{Split, split, split_by_size};
 use proptest::prelude::*;
-use std::collections::BTreeMap;
 
 use crate::config::proptest_config;
 

@@ -6,7 +6,9 @@ use clap::Args;
 
 use crate::apply::ApplyOutcome;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source::{self, StackOrPlan, StackSource};
+use crate::cli::input::source::{
+    StackOrPlan, StackSource, {self},
+};
 use crate::cli::input::stale_sources;
 use crate::cli::options::{
     ConsentOptions, LockOptions, RunOptions, SelectionOptions, TargetOptions,

@@ -12,13 +12,16 @@ use crate::cli::options::{ConsentOptions, LockOptions, RunOptions, StackArgument
 use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
 use crate::cli::{planning, worlds};
+use crate::language::is_dns_label;
 use crate::plan::PlanPurpose;
 use crate::plan::selection::Selection;
 use crate::reconcile::drill::{DrillError, DrillRequest};
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileOperation, Reconciler};
 use crate::stack::nearest::nearest;
-use crate::stack::{BackupRequest, BackupSpec, Stack, is_dns_label};
-use crate::survey::{self, StackSurvey};
+use crate::stack::{BackupRequest, BackupSpec, Stack};
+use crate::survey::{
+    StackSurvey, {self},
+};
 use crate::wording::escape_untrusted;
 use crate::{render, wording};
 

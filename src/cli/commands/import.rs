@@ -1,6 +1,8 @@
 //! `tsinfra import`: writes a stack that describes a running cluster.
 
-use std::io::{self, IsTerminal as _};
+use std::io::{
+    IsTerminal as _, {self},
+};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -10,12 +12,16 @@ use crate::cli::offline::init;
 use crate::cli::options::TargetOptions;
 use crate::cli::output::screen::Screen;
 use crate::cli::planning;
-use crate::cli::worlds::{self, AccessMode};
+use crate::cli::worlds::{
+    AccessMode, {self},
+};
+use crate::import::{
+    ImportError, ImportRequest, {self},
+};
 use crate::plan::Connection;
 use crate::plan::invocation::quoted;
-use crate::stack::{self, Target};
-use crate::survey::import::{self, ImportError, ImportRequest};
-use crate::{live, render};
+use crate::stack::Target;
+use crate::{language, live};
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -66,7 +72,7 @@ pub(crate) fn run(
     if let Some(invalid) = [Some(namespace), options.cluster.as_deref()]
         .into_iter()
         .flatten()
-        .find(|it| !stack::is_dns_label(it))
+        .find(|it| !language::is_dns_label(it))
     {
         return Err(CommandError::new(
             format!("invalid name `{invalid}`"),
@@ -106,14 +112,11 @@ pub(crate) fn run(
     let imported = imported.map_err(failure)?;
     if options.file == Path::new("-") {
         screen.print(&imported.text);
-        screen.note(render::stack::import::report(&imported, "stack.toml").trim_end());
+        screen.note(import::report::report(&imported, "stack.toml").trim_end());
     } else {
         init::create(&options.file, &imported.text)?;
         let file = quoted(&options.file.display().to_string());
-        screen.print(&format!(
-            "Wrote {file}.\n\n{}",
-            render::stack::import::report(&imported, &file)
-        ));
+        screen.print(&format!("Wrote {file}.\n\n{}", import::report::report(&imported, &file)));
     }
     Ok(Exit::Success)
 }

@@ -18,7 +18,9 @@ use crate::observed::ReadScope;
 use crate::plan::PlanPurpose;
 use crate::plan::rule::Rule;
 use crate::render::status::tolerance;
-use crate::survey::{self, PlanRequest, StackSurvey};
+use crate::survey::{
+    PlanRequest, StackSurvey, {self},
+};
 use crate::world::{ReadError, World as _};
 use crate::{advice, render};
 

@@ -6,7 +6,9 @@ pub(crate) mod pause;
 mod webhook;
 
 use clap::Args;
+use identity::{StackChoice, StackIdentity};
 use serde_json::json;
+use webhook::Webhook;
 
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::options::{LockOptions, RunOptions, TargetOptions};
@@ -19,8 +21,6 @@ use crate::reconcile::Reconciler;
 use crate::reconcile::unattended::{Notifier, UnattendedError, UnattendedReport, UnattendedRun};
 use crate::render;
 use crate::stack::Target;
-use identity::{StackChoice, StackIdentity};
-use webhook::Webhook;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:

@@ -7,8 +7,12 @@ use crate::cli::input::{confirm, source};
 use crate::cli::options::{StackArgument, TargetOptions};
 use crate::cli::output::screen::Screen;
 use crate::cli::planning;
-use crate::cli::worlds::{self, AnyWorld};
-use crate::lock::{self, StackLock};
+use crate::cli::worlds::{
+    AnyWorld, {self},
+};
+use crate::lock::{
+    StackLock, {self},
+};
 use crate::observed::{ObjectVersion, ReadScope};
 use crate::render::outcome;
 use crate::stack::Stack;

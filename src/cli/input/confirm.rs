@@ -1,6 +1,8 @@
 //! The confirmation prompt. Fails if standard input is not a terminal.
 
-use std::io::{self, BufRead, IsTerminal};
+use std::io::{
+    BufRead, IsTerminal, {self},
+};
 
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::output::screen::Screen;

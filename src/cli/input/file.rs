@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use crate::cli::exit::CommandError;
 use crate::k8s::fields::hex;
-use crate::stack::encoding;
+use crate::language::encoding;
 
 pub(crate) const PLAN_BYTES_MAX: u64 = 64 * 1024 * 1024;
 

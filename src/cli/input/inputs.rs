@@ -9,11 +9,14 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use crate::cli::exit::CommandError;
-use crate::cli::input::file::{self, digest_of};
+use crate::cli::input::file::{
+    digest_of, {self},
+};
+use crate::language;
+use crate::language::diagnostics::line_and_column;
+use crate::language::encoding;
+use crate::language::modules::ExternalInput;
 use crate::plan::Plan;
-use crate::stack::diagnostics::line_and_column;
-use crate::stack::modules::ExternalInput;
-use crate::stack::{self, encoding};
 
 /// The prefix of environment variables that set inputs.
 const ENV_PREFIX: &str = "TSINFRA_INPUT_";
@@ -113,7 +116,7 @@ impl InputOptions {
 fn read(path: &Path) -> Result<Vec<u8>, CommandError> {
     file::bytes(
         path,
-        stack::FILE_BYTES_MAX as u64,
+        language::FILE_BYTES_MAX as u64,
         "pass the path of a TOML file of inputs to --inputs",
     )
 }
@@ -124,7 +127,7 @@ fn parse_inputs_file(path: &Path, bytes: &[u8]) -> Result<Vec<ExternalInput>, Co
     let text = encoding::decode(bytes).map_err(|_| {
         CommandError::new(format!("{display_path} is not valid UTF-8"), "save the file as UTF-8")
     })?;
-    let text = stack::normalize_toml(&text);
+    let text = language::normalize_toml(&text);
     let table = DeTable::parse(&text).map_err(|error| {
         let line = error.span().map_or(1, |span| line_and_column(&text, span.start).0);
         let message =

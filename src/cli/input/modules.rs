@@ -13,7 +13,7 @@ use std::{fs, thread};
 
 use lock::ModuleLockFile;
 
-use crate::stack::modules::source::RemoteModule;
+use crate::language::modules::source::RemoteModule;
 
 /// The cache directory, relative to the stacks that use the modules.
 const CACHE_DIR: &str = ".tsinfra/modules";

@@ -11,11 +11,13 @@ use crate::cli::input::file::{PLAN_BYTES_MAX, bytes, digest_of, without_bom};
 use crate::cli::input::modules::ModuleCache;
 use crate::cli::input::saved;
 use crate::cli::options::TargetOptions;
+use crate::language;
+use crate::language::modules::ModuleFiles;
+use crate::language::modules::source::RemoteModule;
+use crate::language::{ReadContext, encoding};
 use crate::plan::Plan;
 use crate::plan::invocation::Invocation;
-use crate::stack::modules::ModuleFiles;
-use crate::stack::modules::source::RemoteModule;
-use crate::stack::{self, Cluster, ReadContext, Stack, Target, encoding};
+use crate::stack::{Cluster, Stack, Target};
 
 /// A parsed stack, with the digests of its source files.
 #[derive(Debug)]
@@ -117,7 +119,7 @@ fn parse_stack(
     let modules = ModuleCache::new(&directory_of(path));
     let fetch = |remote: &RemoteModule| modules.fetch(remote);
     let context = ReadContext { dir: directory_of(path), read: &read, fetch: &fetch, inputs };
-    let mut stack = stack::read_bytes_with(&name, bytes, &context).map_err(|errors| {
+    let mut stack = language::read_bytes_with(&name, bytes, &context).map_err(|errors| {
         match path.ends_with("module.toml") {
             true => CommandError::new(
                 format!("{name} is a module, not a stack. A module can only be checked with the inputs that a stack \
@@ -156,10 +158,10 @@ pub(crate) fn directory_of(path: &Path) -> PathBuf {
 pub(crate) fn read_module(path: &Path) -> Result<String, String> {
     let display_path = path.display();
     let bytes = match std::fs::metadata(path) {
-        Ok(file) if file.len() > stack::FILE_BYTES_MAX as u64 => {
+        Ok(file) if file.len() > language::FILE_BYTES_MAX as u64 => {
             return Err(format!(
                 "{display_path} exceeds the limit of {} bytes",
-                stack::FILE_BYTES_MAX
+                language::FILE_BYTES_MAX
             ));
         }
         Ok(_) => std::fs::read(path),
@@ -201,7 +203,7 @@ pub(crate) fn override_target(
 ) -> Result<(), CommandError> {
     let TargetOptions { sandbox, kubeconfig, context, namespace, inputs: _ } = options;
     if let Some(namespace) = namespace {
-        if !stack::is_dns_label(namespace) {
+        if !language::is_dns_label(namespace) {
             return Err(CommandError::new(
                 format!("invalid namespace `{namespace}`"),
                 "use at most 63 lower-case letters, digits and dashes",

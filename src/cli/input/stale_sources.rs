@@ -5,15 +5,19 @@ use std::path::Path;
 use sha2::{Digest as _, Sha256};
 
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::file::{self, PLAN_BYTES_MAX, digest_of};
+use crate::cli::input::file::{
+    PLAN_BYTES_MAX, digest_of, {self},
+};
 use crate::cli::input::inputs::InputOptions;
 use crate::cli::input::modules::ModuleCache;
-use crate::cli::input::source::{self, directory_of};
+use crate::cli::input::source::{
+    directory_of, {self},
+};
 use crate::cli::output::screen::Screen;
 use crate::k8s::fields::hex;
+use crate::language::ReadContext;
+use crate::language::modules::source::RemoteModule;
 use crate::plan::Plan;
-use crate::stack::ReadContext;
-use crate::stack::modules::source::RemoteModule;
 use crate::wording::escape_untrusted;
 
 /// Fails if a saved plan's files or inputs changed. A missing file only prints a note, as CI may apply on a different machine.

@@ -7,7 +7,7 @@ use clap::Args;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source;
 use crate::cli::output::screen::Screen;
-use crate::stack::modules;
+use crate::language::modules;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:

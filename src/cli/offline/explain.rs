@@ -9,12 +9,14 @@ use crate::cli::input::source;
 use crate::cli::offline::show;
 use crate::cli::options::TargetOptions;
 use crate::cli::output::screen::Screen;
+use crate::language::diagnostics::ErrorCode;
+use crate::language::keys::{
+    KeyEntry, {self},
+};
 use crate::observed::Observed;
 use crate::plan::rule::Rule;
 use crate::plan::selection::Address;
 use crate::planner::facts::objects::parts;
-use crate::stack::diagnostics::ErrorCode;
-use crate::stack::language::{self, KeyEntry};
 use crate::stack::nearest::nearest;
 use crate::{desired, render};
 
@@ -51,9 +53,9 @@ pub(crate) fn run(
     target: &TargetOptions,
     screen: &Screen,
 ) -> Result<Exit, CommandError> {
-    let mut tables = language::stack();
-    tables.extend(language::module().into_iter().filter(|key| key.name == "outputs"));
-    let entries = language::entries(&tables);
+    let mut tables = keys::stack();
+    tables.extend(keys::module().into_iter().filter(|key| key.name == "outputs"));
+    let entries = keys::entries(&tables);
     // Without quotes, the second word of `scale out` arrives as the stack file.
     let phrase = format!("{} {}", options.what, options.stack.display());
     let mut pages = pages_for_name(&entries, &phrase);
@@ -61,7 +63,7 @@ pub(crate) fn run(
         pages = pages_for_name(&entries, &options.what);
     }
     if pages.is_empty() {
-        pages = key_pages(&language::search(&entries, &options.what));
+        pages = key_pages(&keys::search(&entries, &options.what));
     }
     if pages.is_empty() {
         let address: Address =
@@ -79,11 +81,11 @@ fn pages_for_name(entries: &[KeyEntry], name: &str) -> Vec<String> {
     let rules = Rule::ALL.iter().filter(|rule| is_code(rule.word()));
     let mut pages: Vec<String> = codes.map(render::explain::code).collect();
     pages.extend(rules.map(|rule| render::explain::rule(*rule)));
-    pages.extend(language::topic(name).map(render::explain::topic));
-    let mut found = language::find_by_path(entries, name);
+    pages.extend(keys::topic(name).map(render::explain::topic));
+    let mut found = keys::find_by_path(entries, name);
     let is_new = |entry: &KeyEntry| !found.iter().any(|other| other.path == entry.path);
     let synonyms: Vec<KeyEntry> =
-        language::find_by_alias(entries, name).into_iter().filter(is_new).collect();
+        keys::find_by_alias(entries, name).into_iter().filter(is_new).collect();
     found.extend(synonyms);
     pages.extend(key_pages(&found));
     pages
@@ -134,12 +136,12 @@ fn no_match_error(query: &str, entries: &[KeyEntry]) -> CommandError {
     let candidates = candidates
         .chain(ErrorCode::ALL.map(ErrorCode::word))
         .chain(Rule::ALL.iter().map(|it| it.word()));
-    let candidates = candidates.chain(language::TOPICS.iter().map(|topic| topic.title));
+    let candidates = candidates.chain(keys::TOPICS.iter().map(|topic| topic.title));
     let last = query.rsplit('.').next().unwrap_or(query);
     let help = match nearest(last, candidates) {
         Some(suggestion) => format!("did you mean `{suggestion}`?"),
         None => {
-            let titles: Vec<&str> = language::TOPICS.iter().map(|topic| topic.title).collect();
+            let titles: Vec<&str> = keys::TOPICS.iter().map(|topic| topic.title).collect();
             format!("try a table such as `cluster` or `storage`, or a topic: {}", titles.join(", "))
         }
     };

@@ -8,7 +8,7 @@ use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source;
 use crate::cli::output::atomic_file;
 use crate::cli::output::screen::Screen;
-use crate::stack::formatter::{ENTRIES_MAX, FormatError, format_toml};
+use crate::language::formatter::{ENTRIES_MAX, FormatError, format_toml};
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:

@@ -1,6 +1,8 @@
 //! `tsinfra init`: creates a starter stack file.
 
-use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
+use std::io::{
+    BufRead as _, IsTerminal as _, Write as _, {self},
+};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
@@ -9,17 +11,21 @@ use db_engine::cluster::EngineKind;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::options::TargetOptions;
 use crate::cli::output::screen::Screen;
-use crate::cli::worlds::{self, AccessMode};
+use crate::cli::worlds::{
+    AccessMode, {self},
+};
 use crate::k8s::object::{Kind, Labels};
-use crate::live;
 use crate::observed::{ListRequest, Observed, ReadScope};
 use crate::plan::Connection;
 use crate::plan::invocation::quoted;
 use crate::planner::facts::objects::nodes::accepts_pods;
-use crate::render::starter::{self, StarterOptions, VolumeSource};
+use crate::render::starter::{
+    StarterOptions, VolumeSource, {self},
+};
 use crate::stack::nearest::canonical_word;
-use crate::stack::{self, PodOptions, Reclaim};
+use crate::stack::{PodOptions, Reclaim};
 use crate::world::World as _;
+use crate::{language, live};
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -86,7 +92,7 @@ pub(crate) fn run(
     let is_stdout = options.file == Path::new("-");
     refuse_existing(&options.file)?;
     let namespace = target.namespace.clone();
-    let is_invalid = |name: &&str| !stack::is_dns_label(name) || name.starts_with("kube-");
+    let is_invalid = |name: &&str| !language::is_dns_label(name) || name.starts_with("kube-");
     if let Some(name) = namespace.as_deref().filter(is_invalid) {
         let help =
             "use at most 63 lower-case letters, digits and dashes, without the prefix `kube-`";
@@ -168,7 +174,7 @@ pub(crate) fn stack_name(name: Option<&str>, file: &Path) -> Result<String, Comm
         let stem = path.file_stem().unwrap_or_default();
         starter::name(&directory.to_string_lossy(), &stem.to_string_lossy())
     });
-    if !stack::is_dns_label(&name) {
+    if !language::is_dns_label(&name) {
         let help = "set a name with --name, using at most 63 lower-case letters, digits and dashes";
         return Err(CommandError::new(format!("invalid stack name `{name}`"), help));
     }

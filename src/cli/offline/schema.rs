@@ -4,7 +4,7 @@ use clap::Args;
 
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::output::screen::Screen;
-use crate::stack::language;
+use crate::language::keys;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -28,8 +28,8 @@ pub(crate) struct SchemaOptions {
 /// Prints the schema.
 pub(crate) fn run(options: &SchemaOptions, screen: &Screen) -> Result<Exit, CommandError> {
     let schema = match options.module {
-        true => language::schema("tsinfra module", &language::module()),
-        false => language::schema("tsinfra stack", &language::stack()),
+        true => keys::schema("tsinfra module", &keys::module()),
+        false => keys::schema("tsinfra stack", &keys::stack()),
     };
     screen.json_pretty(&schema);
     Ok(Exit::Success)

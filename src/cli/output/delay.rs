@@ -41,7 +41,7 @@ mod tests {
 
     #[async_trait::async_trait(?Send)]
     impl World for DelayedWorld {
-        tsinfra_core::delegate_world!(me => me.0;
+        crate::delegate_world!(me => me.0;
             target, observe, preview, perform, save_inventory, delete_inventory, compare_and_swap, timestamp, wait_for_change, elapsed);
 
         fn delay_cause(&self) -> Option<String> {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::cli::exit::CommandError;
-use crate::stack::{StackError, StackErrors};
+use crate::language::{StackError, StackErrors};
 
 pub(crate) fn diagnostics(failure: &CommandError) -> Vec<Value> {
     match failure {

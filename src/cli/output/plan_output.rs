@@ -8,7 +8,9 @@ use crate::cli::exit::CommandError;
 use crate::cli::output::atomic_file;
 use crate::cli::output::screen::Screen;
 use crate::plan::Plan;
-use crate::render::{self, html};
+use crate::render::{
+    html, {self},
+};
 use crate::wording::escape_untrusted;
 
 #[derive(Clone, Copy)]

@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
-use crate::apply::event::{StepEvent, StepEventKind};
+use crate::apply::event::{ReplanEvent, StepEvent, StepEventKind};
 use crate::apply::lock_guard::LockEvent;
 use crate::cli::output::screen::Screen;
 use crate::live::LogLevel;
 use crate::plan::Plan;
 use crate::plan::step::StepId;
-use crate::reconcile::replan::ReplanEvent;
 use crate::render::text::{WIDTH, wrap_progress};
 use crate::render::{events, json, outcome};
 

@@ -5,7 +5,9 @@ use std::sync::PoisonError;
 
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
-use db_engine::engine::{self, Login, Unsupported};
+use db_engine::engine::{
+    Login, Unsupported, {self},
+};
 use db_engine::statement::{Answer, HIDDEN, Statement};
 use serde_json::Value;
 

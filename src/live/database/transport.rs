@@ -12,12 +12,16 @@ use super::query_error::QueryError;
 use super::request_log::MemberLog;
 use super::stream::{ByteStream, MemberStream, MemberTls, Origin, PortForwards};
 use super::tls::server::{LOCALHOST, MemberVerifier};
-use super::tls::url::{self, TlsUrl};
+use super::tls::url::{
+    TlsUrl, {self},
+};
 use crate::k8s::object::{Kind, with_prefix};
 use crate::k8s::views::PodView;
 use crate::live::client::request::ApiClient;
 use crate::live::exec;
-use crate::live::port_forward::{self, ForwardError, is_ready, is_terminating, open_forward};
+use crate::live::port_forward::{
+    ForwardError, is_ready, is_terminating, open_forward, {self},
+};
 use crate::live::read::listing::{list_by_selector, selector};
 use crate::observed::certificates::served::ServedCertificate;
 use crate::observed::{DatabaseScope, Objects};

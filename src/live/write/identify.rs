@@ -6,7 +6,9 @@ use crate::live::client::request::ApiClient;
 use crate::live::database;
 use crate::live::write::merge_patch::{IfMissing, MergePatch};
 use crate::observed::{DatabaseScope, DatabaseView};
-use crate::plan::identity::{self, ClaimOwners};
+use crate::plan::identity::{
+    ClaimOwners, {self},
+};
 use crate::world::WriteError;
 
 /// Queries the database for its member IDs, and annotates each member's PVCs with the ID. Does nothing if the database is

@@ -8,7 +8,11 @@ mod scripted_tests;
 mod remove;
 mod update;
 
+use create::create_object;
+pub(crate) use remove::remove;
+use remove::{delete_finished_job, stop_foreign_pod};
 use serde_json::Value;
+use update::Update;
 
 use crate::live::client::request::ApiClient;
 use crate::live::database;
@@ -21,13 +25,6 @@ use crate::plan::actions::update::PlannedUpdate;
 use crate::plan::actions::{expansion, job, labels, scale, takeover, volume};
 use crate::plan::step::Action;
 use crate::world::{StepOutput, WriteError};
-
-use create::create_object;
-use remove::delete_finished_job;
-use update::Update;
-
-pub(crate) use remove::remove;
-use remove::stop_foreign_pod;
 
 pub(crate) async fn perform(
     api: &ApiClient,

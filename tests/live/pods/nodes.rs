@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 use hyper::Request;
 use serde_json::Value;
 
-use crate::bed::{self, Bed};
+use crate::bed::{
+    Bed, {self},
+};
 use crate::kubernetes;
 use crate::parallel::print_uncaptured;
 use crate::process::pause;

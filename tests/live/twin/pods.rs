@@ -7,9 +7,13 @@ use db_engine::simulated::{DatabaseProcess, ProcessKind};
 use serde_json::Value;
 use tokio::runtime::Handle;
 
-use super::environment::{self, Sources};
+use super::environment::{
+    Sources, {self},
+};
 use super::order::NewPods;
-use super::watch::{self, Resource, Watched};
+use super::watch::{
+    Resource, Watched, {self},
+};
 
 const CLUSTER: &str = "tsinfra.dev/cluster";
 

@@ -8,7 +8,9 @@ use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::plan::step::Action;
 use tsinfra::plan::{PlanPurpose, saved};
 use tsinfra::sandbox::Sandbox;
-use tsinfra::survey::{self, PlanError, PlanRequest};
+use tsinfra::survey::{
+    PlanError, PlanRequest, {self},
+};
 use tsinfra::world::World;
 
 use super::seeds::artifacts;

@@ -18,7 +18,9 @@ use tsinfra::lock::StackLock;
 use tsinfra::observed::Observed;
 use tsinfra::plan::{Plan, PlanPurpose, saved};
 use tsinfra::sandbox::Sandbox;
-use tsinfra::survey::{self, PlanRequest};
+use tsinfra::survey::{
+    PlanRequest, {self},
+};
 
 use super::targets::{TARGETS, quickstart};
 

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use tsinfra::apply::expect;
-use tsinfra::apply::wait::{self, StepProgress};
+use tsinfra::apply::wait::{
+    StepProgress, {self},
+};
 use tsinfra::plan::graph::{Schedule, StepGraph};
 use tsinfra::plan::step::StepId;
 

@@ -238,12 +238,15 @@ fn invalid_tls_tables_are_explained() {
         ),
     ] {
         let errors =
-            stack::read("stack.toml", &text(engine, more)).expect_err(more).render(false, 400);
+            language::read("stack.toml", &text(engine, more)).expect_err(more).render(false, 400);
         assert!(errors.contains(why), "{errors}");
     }
     let old = text("iotdb", GENERATE).replace("2.0.5", "1.3.2");
     assert!(
-        stack::read("stack.toml", &old).unwrap_err().render(false, 400).contains("1.3.3 or later")
+        language::read("stack.toml", &old)
+            .unwrap_err()
+            .render(false, 400)
+            .contains("1.3.3 or later")
     );
     stack(&text("iotdb", "iotdb.settings.enable_thrift_ssl = true"));
 }

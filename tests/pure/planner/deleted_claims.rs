@@ -1,10 +1,11 @@
 //! Members that lose their volumes because a PVC is deleted. tsinfra reports the problem before and after the restart, with a
 //! fix.
 
+use tsinfra::sandbox::SimCluster;
+
 use super::injected_faults::{load_year_of_data, within};
 use super::status_advice::next_advice;
 use super::*;
-use tsinfra::sandbox::SimCluster;
 
 const THREE: &str = include_str!("cases/raise-nodes/before.toml");
 

@@ -3,7 +3,9 @@
 
 use tsinfra::apply::StepOutcome;
 use tsinfra::apply::event::StepEventKind;
-use tsinfra::desired::{self, scope};
+use tsinfra::desired::{
+    scope, {self},
+};
 use tsinfra::inventory::Inventory;
 use tsinfra::plan::rule::Rule;
 use tsinfra::plan::step::Until;

@@ -91,7 +91,7 @@ fn run_lifecycle<W: World>(
 #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn idle_skipping_does_not_affect_endless_wait() {
     let text = include_str!("../../../stacks/quickstart.toml");
-    let stack = tsinfra::stack::read("quickstart.toml", text).unwrap();
+    let stack = tsinfra::language::read("quickstart.toml", text).unwrap();
     let final_states = [true, false].map(|always_reconciles| {
         let world = sandbox();
         apply_all(&world, &stack);

@@ -3,15 +3,17 @@
 mod refusals;
 
 use proptest::prelude::*;
+use tsinfra::import::Imported;
 use tsinfra::plan::step::Action;
-use tsinfra::survey::import::Imported;
 use tsinfra::survey::requested;
 
 use super::injected_faults::within;
 use super::missing_volumes::changed;
 use super::*;
 use crate::golden_file;
-use crate::layouts::{self, LAYOUTS, REQUEST, installed};
+use crate::layouts::{
+    LAYOUTS, REQUEST, installed, {self},
+};
 
 fn layout(name: &str) -> &'static str {
     LAYOUTS.iter().find(|(it, _)| *it == name).unwrap().1
@@ -80,7 +82,7 @@ fn import_only_reads_and_matches_golden_files() {
         let mut text = format!(
             "{}\n{}",
             imported.text,
-            render::stack::import::report(&imported, "plant.toml")
+            tsinfra::import::report::report(&imported, "plant.toml")
         );
         for plan in converge(&sandbox, &stack(&imported.text), &consents(&imported)) {
             text.push_str(&format!("\n{}", shown(&plan)));

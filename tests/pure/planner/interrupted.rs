@@ -1,11 +1,11 @@
 //! After an interruption at any point, the next run converges to the same result.
 
 use proptest::prelude::*;
+use tsinfra::plan::rule::Rule;
 
 use super::injected_faults::load_year_of_data;
 use super::sketch::{edits, sketches};
 use super::*;
-use tsinfra::plan::rule::Rule;
 
 /// The maximum number of runs after an interruption.
 const ROUNDS_MAX: usize = 6;

@@ -5,7 +5,6 @@ use std::time::Duration;
 use db_engine::database_change::DatabaseCondition;
 use db_engine::engine::{Topology, host};
 use serde_json::json;
-
 use tsinfra::apply::StepOutcome;
 use tsinfra::apply::event::StepEventKind;
 use tsinfra::lock::StackLock;

@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use tsinfra::apply::event::StepEventKind;
-use tsinfra::apply::wait::{self, StepProgress};
+use tsinfra::apply::wait::{
+    StepProgress, {self},
+};
 use tsinfra::inventory::Inventory;
 use tsinfra::k8s::object::ObjectKey;
 use tsinfra::lock::StackLock;
@@ -19,10 +21,14 @@ use tsinfra::plan::graph::StepGraph;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::Action;
 use tsinfra::plan::{Plan, PlanPurpose};
-use tsinfra::rehearsal::forecast::{self, RehearsalRequest, RehearsalResult};
+use tsinfra::rehearsal::forecast::{
+    RehearsalRequest, RehearsalResult, {self},
+};
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Stack;
-use tsinfra::survey::{self, PlanRequest};
+use tsinfra::survey::{
+    PlanRequest, {self},
+};
 use tsinfra::world::{ReadError, World, WriteError};
 
 use super::{apply_all, block_on, destroy_all, destroy_plan, plan, run_until};
@@ -266,7 +272,7 @@ fn short_plan_is_sampled_only_above_1000_members() {
 fn concurrent_cluster_restarts_are_safe() {
     let text = stacks::clusters(2, &[3], 0).replace("nodes = 1", "nodes = 3");
     let text = text.replace("schema_replication = 1, data_replication = 1", "");
-    let read = |text: &str| tsinfra::stack::read("large.toml", text).expect("a stack");
+    let read = |text: &str| tsinfra::language::read("large.toml", text).expect("a stack");
     let world = Sandbox::in_memory();
     apply_all(&world, &read(&text));
     let forecast = run_rehearsal(&world, &read(&text.replace("4Gi", "5Gi")));
@@ -280,7 +286,7 @@ fn concurrent_cluster_restarts_are_safe() {
 fn oversized_inventory_is_refused() {
     let refusals = |pools| {
         let text = stacks::clusters(5, &vec![1_000; pools], 0);
-        let stack = tsinfra::stack::read("large.toml", &text).expect("a stack");
+        let stack = tsinfra::language::read("large.toml", &text).expect("a stack");
         let blocked = plan(&Sandbox::in_memory(), &stack).refusals;
         blocked.into_iter().map(|it| it.address).collect::<Vec<_>>()
     };

@@ -159,7 +159,7 @@ fn generated_secret_belongs_to_one_cluster() {
     let one = text(ENGINES[1], "delete", GENERATE);
     let (_, cluster) = one.split_once("[cluster.db]").unwrap();
     let errors = |text: &str| {
-        stack::read_bytes("stack.toml", text.as_bytes()).unwrap_err().render(false, 200)
+        language::read_bytes("stack.toml", text.as_bytes()).unwrap_err().render(false, 200)
     };
     assert!(
         errors(&format!("{one}[cluster.other]{cluster}")).contains("share the generated Secret")

@@ -9,11 +9,11 @@ use futures_util::future::select;
 use proptest::prelude::*;
 use serde_json::json;
 use tsinfra::apply::StepOutcome;
-use tsinfra::apply::event::StepEventKind;
+use tsinfra::apply::event::{ReplanEvent, StepEventKind};
 use tsinfra::observed::ReadScope;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::{Action, StepId};
-use tsinfra::reconcile::replan::{ApplyScope, ReplanEvent, ResumableApply};
+use tsinfra::reconcile::replan::{ApplyScope, ResumableApply};
 use tsinfra::world::{StepOutput, WriteError};
 
 use super::interrupted::pass;

@@ -22,12 +22,14 @@ use tsinfra::desired::Desired;
 use tsinfra::desired::labels::tier_of;
 use tsinfra::desired::preparation::{preparation, scrub};
 use tsinfra::inventory::{Inventory, InventoryItem};
-use tsinfra::lock::{self, StackLock};
+use tsinfra::k8s::views::StatefulSetView;
+use tsinfra::lock::{
+    StackLock, {self},
+};
 use tsinfra::observed::LiveObject;
 use tsinfra::planner::rules::objects::admission;
 use tsinfra::stack::PrepareMode;
 use tsinfra::survey::StackSurvey;
-use tsinfra_core::k8s::views::StatefulSetView;
 
 use super::sketch::sketches;
 use super::*;

@@ -1,12 +1,12 @@
 //! Tests the simulated API server: create-only writes, UIDs, field ownership and immutable fields.
 
-use super::*;
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use tsinfra::inventory::{Inventory, InventoryItem};
 use tsinfra::sandbox::SimCluster;
 
+use super::*;
 use crate::config::proptest_config;
 
 #[test]

@@ -1,10 +1,11 @@
 //! Tests that the simulated database follows the state of its pods.
 
-use super::*;
 use db_engine::cluster::EngineKind;
 use db_engine::engine::{MemberState, Topology};
 use tsinfra::k8s::object::LABEL_CLUSTER;
 use tsinfra::observed::{DatabaseScope, DatabaseView};
+
+use super::*;
 
 /// Returns a StatefulSet with the environment variables that make its pods IoTDB members.
 fn pool(name: &str, nodes: u64, prefix: &str) -> Value {

@@ -1,8 +1,8 @@
 //! Tests the simulated StatefulSet controller.
 
-use super::*;
 use proptest::prelude::*;
 
+use super::*;
 use crate::config::proptest_config;
 
 #[test]

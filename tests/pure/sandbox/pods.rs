@@ -1,8 +1,9 @@
 //! Tests that pods that cannot start get the same messages as from the real scheduler and kubelet.
 
-use super::*;
 use tsinfra::k8s::object::Labels;
 use tsinfra::sandbox::Prerequisites;
+
+use super::*;
 
 /// Returns the message of an unschedulable pod's `PodScheduled` condition.
 fn unschedulable_message(sandbox: &Sandbox, name: &str) -> String {

@@ -1,8 +1,10 @@
 //! Tests that the sandbox's file is complete, locked, and never overwritten if it is unreadable.
 
-use super::*;
 use std::fs;
+
 use tsinfra::sandbox::SandboxError;
+
+use super::*;
 
 fn open_with_stateful_set(dir: &std::path::Path) -> Sandbox {
     let sandbox = Sandbox::open(dir).unwrap();

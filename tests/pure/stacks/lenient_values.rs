@@ -1,6 +1,6 @@
 //! Tests loosely typed values: unambiguous ones are accepted, and ambiguous ones are rejected with a suggestion.
 
-use tsinfra::stack;
+use tsinfra::language;
 
 use super::{parse_errors, read, repo_path, text};
 
@@ -20,7 +20,7 @@ fn stack_saved_as_csv_gives_one_error() {
         false => format!("{line}\n"),
     };
     let table: String = text.lines().map(quoted).collect();
-    let errors = stack::read("stack.toml", &table).expect_err("a table is not a stack");
+    let errors = language::read("stack.toml", &table).expect_err("a table is not a stack");
     let shown = errors.render(false, 100);
     assert!(shown.contains("saved as CSV") && shown.contains("1 error"), "{shown}");
 }
@@ -66,7 +66,8 @@ fn unambiguous_values_are_accepted() {
 fn missing_setting_prefix_is_suggested() {
     let text = include_str!("../../../stacks/iotdb-cloud.toml");
     let text = text.replace("dn_max_connection", "max_connection");
-    let shown = stack::read("stack.toml", &text).expect_err("no such setting").render(false, 100);
+    let shown =
+        language::read("stack.toml", &text).expect_err("no such setting").render(false, 100);
     assert!(shown.contains("did you mean `dn_max_connection_for_internal_service`"), "{shown}");
 }
 
@@ -119,7 +120,7 @@ fn homoglyph_is_reported() {
     let shown = parse_errors(&with_node).render(false, 100);
     assert!(shown.contains("the Cyrillic"), "{shown}");
     let (_, directory) = typed("iotdb-local", "/mnt/iotdb/data\"", "/mnt/iotdb/д1А\"");
-    assert!(stack::read("x.toml", &directory).is_ok());
+    assert!(language::read("x.toml", &directory).is_ok());
 }
 
 /// Notepad saves in the ANSI code page by default. The comments' text is lost, but the stack must still parse.
@@ -128,11 +129,11 @@ fn non_utf8_comments_are_accepted() {
     let (original, typed) = typed("quickstart", "they vote", "für \"alle\"");
     let ansi: Vec<u8> = typed.chars().map(|ch| u8::try_from(u32::from(ch)).unwrap()).collect();
     assert!(std::str::from_utf8(&ansi).is_err());
-    assert_eq!(stack::read_bytes("x.toml", &ansi).as_ref(), Ok(&read("x.toml", &original)));
+    assert_eq!(language::read_bytes("x.toml", &ansi).as_ref(), Ok(&read("x.toml", &original)));
     for text in
         [&b"[stack]\nname = \"f\xfcr\" # comment\n"[..], b"x = \"\"\"\nticket # f\xfcr\n\"\"\"\n"]
     {
-        let shown = stack::read_bytes("x.toml", text).expect_err("no UTF-8").render(false, 100);
+        let shown = language::read_bytes("x.toml", text).expect_err("no UTF-8").render(false, 100);
         assert!(shown.contains("save the file as UTF-8"), "{shown}");
     }
 }
@@ -140,9 +141,9 @@ fn non_utf8_comments_are_accepted() {
 #[test]
 fn empty_code_fence_is_rejected() {
     for text in ["```toml \n", "```", "```\n```", "```toml\n  ```\n"] {
-        assert!(stack::read("x.toml", text).is_err(), "{text}");
+        assert!(language::read("x.toml", text).is_err(), "{text}");
     }
     let original = text(&repo_path("stacks/quickstart.toml"));
     let fenced = format!("```toml\n{original}\n  ```\n");
-    assert_eq!(stack::read("x.toml", &fenced).as_ref(), Ok(&read("x.toml", &original)));
+    assert_eq!(language::read("x.toml", &fenced).as_ref(), Ok(&read("x.toml", &original)));
 }

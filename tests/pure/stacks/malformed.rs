@@ -1,14 +1,14 @@
 //! Tests that parsing terminates on any input, and that every error span lies inside the text.
 
 use proptest::prelude::*;
-use tsinfra::stack;
+use tsinfra::language;
 
 use super::shipped;
 use crate::config::proptest_config;
 
 /// Parses a text, renders its errors and checks their spans.
 fn check_parse(text: &str) {
-    let Err(errors) = stack::read("stack.toml", text) else {
+    let Err(errors) = language::read("stack.toml", text) else {
         return;
     };
     assert!(!errors.all().is_empty());
@@ -106,7 +106,7 @@ fn out_of_range_numbers_do_not_panic() {
 #[test]
 fn invalid_utf8_is_reported() {
     for bytes in [&b"\xff"[..], b"[stack]\nname = \"\xc3\x28\"", b"abc\xe2\x82"] {
-        let errors = stack::read_bytes("stack.toml", bytes).expect_err("no text");
+        let errors = language::read_bytes("stack.toml", bytes).expect_err("no text");
         let shown = errors.render(false, 100);
         assert!(shown.contains("not valid UTF-8"), "{shown}");
     }

@@ -1,6 +1,6 @@
 //! The errors of `pod.patch` and of the other keys that shape a pod. Each error names the place and the fix.
 
-use tsinfra::stack;
+use tsinfra::language;
 
 const BASE: &str = r#"
 [stack]
@@ -30,7 +30,7 @@ storage = { tier = "disk", size = "5Gi" }
 
 /// Asserts that `text` has exactly one error, which points at `place` and contains `words` in its message or help.
 fn assert_error(text: &str, place: &str, words: &str) {
-    let errors = stack::read("stack.toml", text).expect_err(text);
+    let errors = language::read("stack.toml", text).expect_err(text);
     let shown = errors.render(false, 200);
     let [error] = errors.all() else { panic!("{shown}") };
     let all = format!("{} {}", error.message, error.help.clone().unwrap_or_default());

@@ -5,19 +5,20 @@ use super::imports::{is_within, named_paths};
 use super::source::{PRODUCT, Source, TESTS};
 
 /// The modules that take values and return values.
-const PURE_MODULES: [&str; 13] = [
-    "core/src/k8s",
-    "core/src/wording",
-    "core/src/sealed",
-    "core/src/stack",
-    "core/src/inventory",
-    "core/src/observed",
-    "core/src/plan",
-    "core/src/desired",
-    "core/src/planner",
-    "core/src/render",
-    "core/src/apply/wait",
-    "core/src/apply/pods",
+const PURE_MODULES: [&str; 14] = [
+    "crates/language/src",
+    "crates/model/src/k8s",
+    "crates/model/src/wording",
+    "crates/model/src/sealed",
+    "crates/model/src/stack",
+    "crates/model/src/inventory",
+    "crates/model/src/observed",
+    "crates/model/src/plan",
+    "crates/planning/src/desired",
+    "crates/planning/src/planner",
+    "crates/presentation/src/render",
+    "crates/execution/src/apply/wait",
+    "crates/execution/src/apply/pods",
     "db-engine/src",
 ];
 
@@ -63,7 +64,7 @@ fn only_designated_modules_use_the_kube_client_stdout_and_files() {
     for (used, allowed) in [
         ("kube", &["src/live"][..]),
         ("std/io/stdout", &["src/cli"]),
-        ("std/fs", &["src/cli", "src/live", "sim/src/sandbox"]),
+        ("std/fs", &["src/cli", "src/live", "crates/sim/src/sandbox"]),
     ] {
         let others = PRODUCT.iter().filter(|source| !allowed.iter().any(|it| source.is_in(it)));
         let places: Vec<String> = others.flat_map(|source| uses(source, &[used])).collect();

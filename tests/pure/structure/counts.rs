@@ -63,10 +63,10 @@ fn step_edits(sources: &[Source]) -> Vec<String> {
     ];
     let find = |source: &Source| match source.path.as_str() {
         // `order_after` looks up a step's dependencies to add to them, and only `phases.rs` may call it.
-        "core/src/planner/draft_steps.rs" => {
+        "crates/planning/src/planner/draft_steps.rs" => {
             source.find(&Vec::from_iter(edits.into_iter().filter(|it| !it.contains("get_mut"))))
         }
-        "core/src/planner/phases.rs" => source.find(&edits),
+        "crates/planning/src/planner/phases.rs" => source.find(&edits),
         _ => [source.find(&edits), source.find(&[".order_after("])].concat(),
     };
     sources.iter().filter(|it| it.is_in(PLANNER)).flat_map(find).collect()
@@ -76,30 +76,30 @@ fn step_edits(sources: &[Source]) -> Vec<String> {
 fn steps_are_never_changed_or_removed() {
     let bad =
         ["draft.steps\n    .get_mut(&id)", "draft.steps.remove(&id)", "steps.order_after(a, b)"];
-    let path = "core/src/planner/steps/a.rs";
+    let path = "crates/planning/src/planner/steps/a.rs";
     enforce("steps are append-only", step_edits, path, &bad, "draft.steps.get(&id)");
 }
 
 /// The places that split at a hyphen or join with one for other purposes. Each entry exempts one occurrence.
 const OTHER_HYPHENS: &[(&str, &str)] = &[
     // The names of stacks and module instances.
-    ("core/src/plan/selection", "{typed}-{key}"),
-    ("core/src/render/starter", "{directory}-{stem}"),
-    ("core/src/render/starter", "{kept}-{}"),
-    ("core/src/stack/modules", "{}-{text}"),
-    ("core/src/stack/modules/call", "match_indices('-')"),
+    ("crates/model/src/plan/selection", "{typed}-{key}"),
+    ("crates/presentation/src/render/starter", "{directory}-{stem}"),
+    ("crates/presentation/src/render/starter", "{kept}-{}"),
+    ("crates/language/src/modules", "{}-{text}"),
+    ("crates/language/src/modules/call", "match_indices('-')"),
     // Ranges of step numbers, versions and paths.
-    ("core/src/render/html/steps", "split('-')"),
-    ("core/src/render/sections/steps", "{}-{}"),
-    ("core/src/render/sections/steps", "{first}-{last}"),
-    ("core/src/stack/syntax/cluster", "split_once('-')"),
-    ("sim/src/rehearsal/fix", "{}-{number}"),
+    ("crates/presentation/src/render/html/steps", "split('-')"),
+    ("crates/presentation/src/render/sections/steps", "{}-{}"),
+    ("crates/presentation/src/render/sections/steps", "{first}-{last}"),
+    ("crates/language/src/syntax/cluster", "split_once('-')"),
+    ("crates/sim/src/rehearsal/fix", "{}-{number}"),
     // The IDs of backups and of commands in pods, and the directories of a drill.
-    ("core/src/backup/catalog", "{}-{}"),
+    ("crates/model/src/backup/catalog", "{}-{}"),
     ("src/live/exec/detached", "{}-{}"),
-    ("core/src/backup/scratch", "{path}/{name}-{}"),
-    ("core/src/backup/scratch", "{directory}-{at}"),
-    ("core/src/backup/scratch", "{}-{{index}}"),
+    ("crates/model/src/backup/scratch", "{path}/{name}-{}"),
+    ("crates/model/src/backup/scratch", "{directory}-{at}"),
+    ("crates/model/src/backup/scratch", "{}-{{index}}"),
 ];
 
 /// Finds code that splits text at a hyphen, or joins values with one. The sandbox is exempt because it simulates Kubernetes, which derives
@@ -114,7 +114,8 @@ fn name_handling(sources: &[Source]) -> Vec<String> {
         "rfind('-')",
     ];
     let joins = |text: &str| text.contains("}-{") || text.ends_with("}-");
-    let sources = outside(sources, &["core/src/names", "sim/src/sandbox", "db-engine/src"]);
+    let sources =
+        outside(sources, &["crates/model/src/names", "crates/sim/src/sandbox", "db-engine/src"]);
     let mut places: Vec<String> =
         sources.iter().flat_map(|it| [it.find(&splits), it.find_strings(joins)].concat()).collect();
     for (module, text) in OTHER_HYPHENS {
@@ -130,7 +131,13 @@ fn name_handling(sources: &[Source]) -> Vec<String> {
 #[test]
 fn one_module_derives_and_parses_the_names_of_pools_pods_and_claims() {
     let bad = ["pod.rsplit_once('-')", "format!(\"{set}-{ordinal}\")"];
-    enforce("use `names`", name_handling, "core/src/a.rs", &bad, "format!(\"{set}: {ordinal}\")");
+    enforce(
+        "use `names`",
+        name_handling,
+        "crates/model/src/a.rs",
+        &bad,
+        "format!(\"{set}: {ordinal}\")",
+    );
 }
 
 fn json_pointers(sources: &[Source]) -> Vec<String> {
@@ -139,11 +146,11 @@ fn json_pointers(sources: &[Source]) -> Vec<String> {
         field.is_some_and(|field| ["metadata", "spec", "status"].contains(&field))
     };
     let mut places = Vec::new();
-    for source in outside(sources, &["core/src/k8s", "sim/src"]) {
+    for source in outside(sources, &["crates/model/src/k8s", "crates/sim/src"]) {
         places.extend(source.find_strings(is_pointer));
         places.extend(source.find(&[".pointer(", ".pointer_mut("]));
         // `observed.rs` defines `text` and `number`, through which the sandbox and the tests use pointers.
-        if source.path != "core/src/observed.rs" {
+        if source.path != "crates/model/src/observed.rs" {
             places.extend(source.find(&["object::at"]));
         }
         let calls = source.code.windows(3).filter(|it| it[2].text.starts_with("\"/"));

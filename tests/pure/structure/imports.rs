@@ -202,19 +202,24 @@ fn modules_import_only_modules_listed_before_them_in_lib_rs() {
     assert_none("a module imports only earlier modules", &upward);
 }
 
+/// The compiler enforces the other boundaries. `advice` shares a crate with `render`, and does use the planner's facts.
 #[test]
-fn apply_and_render_do_not_import_the_planner() {
-    for (importer, imported) in [("apply", "planner"), ("apply", "desired"), ("render", "planner")]
-    {
-        let [importer, imported] = [importer, imported].map(|name| format!("core/src/{name}"));
-        assert!(IMPORTS.contains_key(&importer) && IMPORTS.contains_key(&imported));
-        assert_none("only the planner decides", &imports_between(&IMPORTS, &importer, &imported));
-    }
+fn render_does_not_import_the_planner() {
+    let imports_planner = |source: &Source| {
+        named_paths(source).iter().any(|path| is_within(path, "tsinfra_planning/planner"))
+    };
+    let importers = |module: &str| {
+        let sources =
+            PRODUCT.iter().filter(|source| source.is_in(module) && imports_planner(source));
+        Vec::from_iter(sources.map(|source| source.path.clone()))
+    };
+    assert!(!importers("crates/presentation/src/advice").is_empty(), "the check finds nothing");
+    assert_none("only the planner decides", &importers("crates/presentation/src/render"));
 }
 
 #[test]
 fn apply_and_rehearsal_have_no_import_cycles() {
-    let scopes = ["core/src/apply", "sim/src/rehearsal"];
+    let scopes = ["crates/execution/src/apply", "crates/sim/src/rehearsal"];
     assert_none(
         "files must not import each other",
         &scopes.map(|it| cycles(&IMPORTS, it)).concat(),
@@ -224,29 +229,35 @@ fn apply_and_rehearsal_have_no_import_cycles() {
 /// A module such as `facts/storage/free_volumes` counts as one, together with its submodules.
 #[test]
 fn planner_modules_have_no_import_cycles() {
-    let module = |path: &String| path.split('/').take(6).collect::<Vec<_>>().join("/");
+    let module = |path: &String| path.split('/').take(7).collect::<Vec<_>>().join("/");
     let mut graph = ImportGraph::new();
     for (file, imported) in IMPORTS.iter() {
         let others = imported.iter().map(module).filter(|it| *it != module(file));
         graph.entry(module(file)).or_default().extend(others);
     }
-    assert_none("modules must not import each other", &cycles(&graph, "core/src/planner"));
+    assert_none(
+        "modules must not import each other",
+        &cycles(&graph, "crates/planning/src/planner"),
+    );
 }
 
 #[test]
 fn cycles_are_found_through_every_form_of_import() {
     let cycle_count = |last: &'static str| {
         let graph = import_graph(&[
-            Source::new("core/src/p.rs", "mod a; mod b; fn f() { a::f() }"),
+            Source::new("crates/model/src/p.rs", "mod a; mod b; fn f() { a::f() }"),
             Source::new(
-                "core/src/p/a.rs",
+                "crates/model/src/p/a.rs",
                 "use crate::{p::{b::{self as x,}}}; fn f() { x::c::f() }",
             ),
-            Source::new("core/src/p/b.rs", "mod c;"),
-            Source::new("core/src/p/b/c.rs", last),
+            Source::new("crates/model/src/p/b.rs", "mod c;"),
+            Source::new("crates/model/src/p/b/c.rs", last),
         ]);
-        assert_eq!(imports_between(&graph, "core/src/p/a", "core/src/p/b").len(), 1);
-        cycles(&graph, "core/src/p").len()
+        assert_eq!(
+            imports_between(&graph, "crates/model/src/p/a", "crates/model/src/p/b").len(),
+            1
+        );
+        cycles(&graph, "crates/model/src/p").len()
     };
     for import in [
         "use super::super::a::f;",

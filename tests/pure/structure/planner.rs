@@ -4,7 +4,7 @@ use super::imports::{IMPORTS, ImportGraph, import_graph, is_within, reachable};
 use super::source::{PRODUCT, Source};
 use super::{assert_none, read};
 
-pub(super) const PLANNER: &str = "core/src/planner";
+pub(super) const PLANNER: &str = "crates/planning/src/planner";
 
 /// The planner's layers, lowest first.
 const LAYERS: [&str; 4] = ["model", "facts", "rules", "steps"];
@@ -37,14 +37,14 @@ fn layers_import_only_lower_layers() {
 #[test]
 fn upward_imports_are_found() {
     let graph = import_graph(&[
-        Source::new("core/src/planner/facts/a.rs", "use crate::planner::input::Input;"),
-        Source::new("core/src/planner/input.rs", "use super::rules::Finding;"),
-        Source::new("core/src/planner/rules.rs", ""),
-        Source::new("core/src/planner/steps.rs", "use super::rules::Finding;"),
+        Source::new("crates/planning/src/planner/facts/a.rs", "use crate::planner::input::Input;"),
+        Source::new("crates/planning/src/planner/input.rs", "use super::rules::Finding;"),
+        Source::new("crates/planning/src/planner/rules.rs", ""),
+        Source::new("crates/planning/src/planner/steps.rs", "use super::rules::Finding;"),
     ]);
     assert_eq!(
         upward_imports(&graph),
-        ["core/src/planner/facts/a depends on core/src/planner/rules"]
+        ["crates/planning/src/planner/facts/a depends on crates/planning/src/planner/rules"]
     );
 }
 

@@ -4,10 +4,19 @@ use std::sync::LazyLock;
 
 use super::{files, read, root};
 
-/// The source directories of the four crates.
-pub(super) const CRATES: [&str; 4] = ["src", "core/src", "sim/src", "db-engine/src"];
+/// The source directories of all crates.
+pub(super) const CRATES: [&str; 8] = [
+    "src",
+    "crates/execution/src",
+    "crates/language/src",
+    "crates/model/src",
+    "crates/planning/src",
+    "crates/presentation/src",
+    "crates/sim/src",
+    "db-engine/src",
+];
 
-/// The files of the four crates.
+/// The files of all crates.
 pub(super) static PRODUCT: LazyLock<Vec<Source>> = LazyLock::new(|| load(&CRATES));
 
 /// The files of the integration tests.

@@ -1,8 +1,8 @@
 //! Tests the table of kinds and the typed views.
 
 use serde_json::json;
-use tsinfra_core::k8s::object::{Kind, LABEL_TASK};
-use tsinfra_core::k8s::views::{ContainerStatusView, ContainerView, PodView, main_env_mut};
+use tsinfra::k8s::object::{Kind, LABEL_TASK};
+use tsinfra::k8s::views::{ContainerStatusView, ContainerView, PodView, main_env_mut};
 
 #[test]
 fn roles_allow_listing_exactly_the_listed_kinds() {

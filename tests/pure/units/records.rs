@@ -62,7 +62,7 @@ fn every_fixture_stack_survives_storing() {
         let text = std::fs::read_to_string(case.unwrap().path().join("stack.toml")).unwrap();
         let table = "\n[unattended]\nimage = \"tsinfra:test\"\nallow = []";
         let text = if text.contains("[unattended]") { text } else { text + table };
-        let stack = tsinfra::stack::read("stack.toml", &text).unwrap();
+        let stack = tsinfra::language::read("stack.toml", &text).unwrap();
         let mut back = Stack::from_stored(&stack.to_stored()).unwrap();
         back.unattended.as_mut().unwrap().original = None;
         assert_eq!(Stack { target: stack.target.clone(), ..back }, stack);

@@ -2,15 +2,15 @@
 
 use db_engine::cluster::{EngineKind, Role};
 use db_engine::drivers::driver;
-use tsinfra::stack::check::known_settings::KnownSettings;
-use tsinfra::stack::check::members::unsupported_role;
-use tsinfra::stack::language::{
+use tsinfra::language::check::known_settings::KnownSettings;
+use tsinfra::language::check::members::unsupported_role;
+use tsinfra::language::keys::{
     ALIASES, TOPICS, entries, find_by_path, normalize_name, stack, topic,
 };
-use tsinfra::stack::modules::expression::{StringSegment, split_segments};
-use tsinfra::stack::modules::source::RemoteModule;
+use tsinfra::language::modules::expression::{StringSegment, split_segments};
+use tsinfra::language::modules::source::RemoteModule;
+use tsinfra::language::syntax::requires::satisfies;
 use tsinfra::stack::nearest::one_edit_away;
-use tsinfra::stack::syntax::requires::satisfies;
 
 #[test]
 fn index_matches_full_scan() {

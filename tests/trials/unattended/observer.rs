@@ -58,7 +58,7 @@ impl ObservedWorld<'_> {
 
 #[async_trait::async_trait(?Send)]
 impl World for ObservedWorld<'_> {
-    tsinfra_core::delegate_world!(me => me.sandbox; target, preview, timestamp, elapsed, delete_inventory);
+    tsinfra::delegate_world!(me => me.sandbox; target, preview, timestamp, elapsed, delete_inventory);
 
     async fn observe(&self, scope: &ReadScope) -> Result<Observed, ReadError> {
         self.inner().observe(scope).await

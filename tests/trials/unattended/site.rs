@@ -20,7 +20,9 @@ use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::matrix;
 use tsinfra::sandbox::{Load, Sandbox, SimCluster};
 use tsinfra::stack::{Repair, Stack};
-use tsinfra::survey::{self, PlanRequest};
+use tsinfra::survey::{
+    PlanRequest, {self},
+};
 use tsinfra::world::records::StackRecords;
 
 use super::observer::Performed;
@@ -76,7 +78,7 @@ impl Site {
     }
 
     pub(super) fn stack(&self) -> Stack {
-        tsinfra::stack::read("stack.toml", &self.text)
+        tsinfra::language::read("stack.toml", &self.text)
             .unwrap_or_else(|wrong| panic!("{}", wrong.render(false, 100)))
     }
 

@@ -12,15 +12,16 @@ mod prices;
 mod problem;
 mod budget;
 
+use branch::SearchGoal;
+use budget::SearchBudget;
+use problem::PlacementProblem;
+
 use crate::placement::certificate::Optimality;
 use crate::placement::gcd;
 use crate::placement::layout::{Layout, MoveRole};
 use crate::placement::packing::draft::PlacementDraft;
 use crate::placement::separation::SeparationRule;
 use crate::placement::shares::Shares;
-use branch::SearchGoal;
-use budget::SearchBudget;
-use problem::PlacementProblem;
 
 /// The exact search stops after this many steps, or after storing `MAX_SETS` candidate sets of region groups.
 const MAX_STEPS: u64 = 16_000_000;

@@ -1,6 +1,5 @@
 //! Moves single replicas to or from the members that still hold too much or too little data after the greedy placement.
 
-use crate::placement::to_u32;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +8,7 @@ use crate::placement::packing::draft::PlacementDraft;
 use crate::placement::packing::replica_index::ReplicaIndex;
 use crate::placement::separation::SeparationRule;
 use crate::placement::shares::Shares;
+use crate::placement::to_u32;
 
 /// The maximum number of members examined as the other end of a move, most spare bytes first. Examining more rarely helps.
 const MAX_MEMBERS_EXAMINED: usize = 96;

@@ -1,6 +1,5 @@
 //! Selects target members for replicas, largest deficit first.
 
-use crate::placement::to_u32;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +7,7 @@ use crate::placement::layout::MoveRole;
 use crate::placement::packing::draft::PlacementDraft;
 use crate::placement::packing::quotas::TransferQuotas;
 use crate::placement::separation::{Separation, SeparationRule};
+use crate::placement::to_u32;
 
 /// With at most this many zones, each zone gets its own queue of target members, so a forbidden zone is skipped in one step.
 const MAX_ZONES: usize = 16;

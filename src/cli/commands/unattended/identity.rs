@@ -6,9 +6,12 @@ use crate::cli::exit::CommandError;
 use crate::cli::input::source;
 use crate::cli::options::{StackArgument, TargetOptions};
 use crate::cli::output::screen::Screen;
-use crate::cli::worlds::{self, AccessMode, AnyWorld};
+use crate::cli::worlds::{
+    AccessMode, AnyWorld, {self},
+};
+use crate::language::is_dns_label;
 use crate::plan::invocation::Invocation;
-use crate::stack::{Target, is_dns_label};
+use crate::stack::Target;
 
 #[derive(Debug, Args)]
 pub(crate) struct StackChoice {

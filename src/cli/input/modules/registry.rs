@@ -8,8 +8,8 @@ use oci_client::manifest::{OciDescriptor, OciManifest};
 use oci_client::{Client, Reference};
 
 use super::login;
-use crate::stack::FILE_BYTES_MAX;
-use crate::stack::modules::FILE;
+use crate::language::FILE_BYTES_MAX;
+use crate::language::modules::FILE;
 
 /// The maximum number of layers to read from an artifact.
 const FILES_MAX: usize = 100;

@@ -10,7 +10,9 @@ use db_engine::statement::{Answer, Mode, Statement};
 use tokio::time::{sleep, timeout};
 
 use crate::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
-use crate::backup::worker::{self, WorkerCommand};
+use crate::backup::worker::{
+    WorkerCommand, {self},
+};
 use crate::k8s::object::ObjectKey;
 use crate::live::client::request::ApiClient;
 use crate::live::database::login::{LoginCandidates, logins};
@@ -19,7 +21,9 @@ use crate::live::database::query_error::{
 };
 use crate::live::database::session::Session;
 use crate::live::database::transport::{Transport, transports};
-use crate::live::exec::detached::{self, DetachedCommand};
+use crate::live::exec::detached::{
+    DetachedCommand, {self},
+};
 use crate::live::exec::run_argv;
 use crate::live::write::password;
 use crate::observed::DatabaseScope;

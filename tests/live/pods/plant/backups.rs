@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use store::{REPOSITORY, Store};
 use tsinfra::k8s::object::Kind;
 
 use super::PodFixture;
@@ -17,7 +18,6 @@ use crate::pods::client::Client;
 use crate::pods::rows;
 use crate::process::pause;
 use crate::stage::Run;
-use store::{REPOSITORY, Store};
 
 /// Compacts every two files, every second.
 const COMPACTION: &str = "compaction_schedule_interval_in_ms = 1000\ninner_compaction_candidate_file_num = 2\n\

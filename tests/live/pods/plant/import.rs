@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 
 use super::{NODE_COUNT, PodFixture};
 use crate::import::tools::{RELEASE, Tools};
-use crate::stage::{self, Run};
+use crate::stage::{
+    Run, {self},
+};
 
 /// The directories of the volumes on each node.
 const CONFIG_PATH: &str = "mnt/iotdb/config";

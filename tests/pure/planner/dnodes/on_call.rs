@@ -1,7 +1,8 @@
 //! TDengine incident scenarios: several changes at once, and applies that resume after an interruption.
 
-use super::*;
 use tsinfra::plan::rule::Rule;
+
+use super::*;
 
 const COLD: &str = r#"
 [cluster.power.pool.cold]

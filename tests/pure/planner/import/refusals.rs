@@ -2,7 +2,7 @@
 
 use db_engine::cluster::EngineKind;
 use db_engine::statement::Statement;
-use tsinfra::survey::import::{ImportError, ImportRequest};
+use tsinfra::import::{ImportError, ImportRequest};
 
 use super::*;
 
@@ -167,7 +167,7 @@ fn the_advice_for_a_dnode_that_was_scaled_away_works() {
     );
     scale(&sandbox, 4, 3);
     let imported = layouts::import(&sandbox, &REQUEST).unwrap();
-    let report = render::stack::import::report(&imported, "plant.toml");
+    let report = tsinfra::import::report::report(&imported, "plant.toml");
     golden_file::assert_matches("tests/layouts/golden/scaled-away.txt", &report);
     let before = identities(&sandbox);
     for nodes in [3, 4] {

@@ -3,14 +3,13 @@
 use std::cell::{Cell, RefCell};
 
 use serde_json::json;
-use tsinfra::apply::{LockError, lock_guard};
+use tsinfra::apply::event::StepEventKind;
+use tsinfra::apply::{LockError, StepOutcome, lock_guard};
 use tsinfra::lock::{LEASE_DURATION, RENEW_DEADLINE, StackLock};
 use tsinfra::observed::{ObjectVersion, ReadScope};
 use tsinfra::world::{ReadError, StepOutput, WriteError};
 
 use super::*;
-use tsinfra::apply::StepOutcome;
-use tsinfra::apply::event::StepEventKind;
 
 const SECOND: &str = "a-second-cluster";
 

@@ -1,7 +1,8 @@
 //! Tests local volumes in states that are too brief or too rare for lifecycle tests to reach.
 
-use super::*;
 use tsinfra::plan::rule::Rule;
+
+use super::*;
 
 const LOCAL: &str = include_str!("../cases/volume-released/stack.toml");
 

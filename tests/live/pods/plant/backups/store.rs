@@ -12,7 +12,9 @@ use hyper::Request;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::bed::{self, Bed};
+use crate::bed::{
+    Bed, {self},
+};
 use crate::kubernetes;
 use crate::pods::nodes::{Nodes, files_under};
 use crate::process::pause;

@@ -1,0 +1,166 @@
+//! The tasks of a backup around its cut: the fingerprints, the upload and the manifest.
+//!
+//! Clients keep writing, so each database is fingerprinted before and after the cut. Only what is equal both times is certain to be
+//! in the files, and only that is compared after a restore.
+
+use std::collections::BTreeMap;
+
+use db_engine::backup::fingerprint::StableFingerprint;
+use db_engine::backup::{Definition, Definitions, TimeRange, ranges};
+use db_engine::engine::host;
+use futures_util::future::{try_join, try_join_all};
+use tsinfra_model::backup::catalog::{BackupSeries, BackupSummary, SnapshotKind};
+use tsinfra_model::backup::manifest::{
+    BackupManifest, MANIFEST_FORMAT, MemberFiles, RangeFingerprint,
+};
+use tsinfra_model::backup::restic;
+use tsinfra_model::backup::task::BackupResult;
+use tsinfra_model::backup::worker::WorkerCommand;
+
+use super::session::{BackupDraft, TaskRun, Worker, failed, out_of_order};
+use super::{databases, jobs, repository};
+use crate::apply::outcome::StepOutcome;
+
+/// The range that stands for the rows without a timestamp.
+const TIMELESS: TimeRange = TimeRange { start: 0, end: 0 };
+
+pub(super) async fn survey(run: TaskRun<'_>, name: &str) -> Result<(), StepOutcome> {
+    let (plan, scope) = (run.context.plan, &run.action.database);
+    let (topology, _) = run.watch("checking the members", databases::observe(run)).await?;
+    let (series, time) = (BackupSeries::new(&plan.stack, name, &topology.cluster_id), run.now());
+    let id = series.backup_id(time);
+    if repository::catalog(run)?.manifest(&id).is_some() {
+        return Err(failed(format!("backup {id} already exists. Check this computer's clock")));
+    }
+    let mut definitions = run.watch("reading the definitions", databases::definitions(run)).await?;
+    definitions
+        .omitted
+        .extend(databases::engine(run)?.omissions().iter().map(|it| (*it).to_owned()));
+    let mut before = BTreeMap::new();
+    for database in &definitions.databases {
+        let read = async {
+            let bounds = databases::time_bounds(run, database).await?;
+            let mut all = Vec::new();
+            for range in [TIMELESS]
+                .into_iter()
+                .chain(bounds.into_iter().flat_map(|it| ranges::divide(database, it, time)))
+            {
+                all.push((range, databases::fingerprint(run, database, range).await?));
+            }
+            Ok(all)
+        };
+        before.insert(
+            database.name.clone(),
+            run.watch(&format!("reading the rows of {}", database.name), read).await?,
+        );
+    }
+    let manifest = BackupManifest {
+        format: MANIFEST_FORMAT,
+        backup: BackupSummary { id, series, time, ..BackupSummary::default() },
+        cluster: plan.called(&scope.cluster),
+        engine: scope.engine,
+        version: topology.version,
+        tsinfra: env!("CARGO_PKG_VERSION").to_owned(),
+        definitions,
+        members: BTreeMap::new(),
+        fingerprints: BTreeMap::new(),
+        has_every_replica: false,
+    };
+    run.session.draft.replace(Some(BackupDraft { manifest, before }));
+    Ok(())
+}
+
+pub(super) async fn upload(run: TaskRun<'_>) -> Result<(), StepOutcome> {
+    let mut draft = run.session.draft.borrow().clone().ok_or_else(out_of_order)?;
+    let (manifest, workers) = (&draft.manifest, run.session.workers.borrow().clone());
+    let uploads = manifest
+        .members
+        .iter()
+        .map(|(address, files)| upload_member(run, &workers, manifest, (address, files)));
+    let rows =
+        async { Ok((compare_with_before(run, &draft).await?, databases::definitions(run).await?)) };
+    let (members, (fingerprints, later)) =
+        run.watch("uploading", try_join(try_join_all(uploads), rows)).await?;
+    let manifest = &mut draft.manifest;
+    (manifest.members, manifest.fingerprints) = (members.into_iter().collect(), fingerprints);
+    update_statements(&mut manifest.definitions, &later);
+    manifest.backup.bytes = manifest.members.values().map(|it| it.bytes).sum();
+    manifest.backup.values = manifest.counts().0 + manifest.counts().1;
+    run.session.draft.replace(Some(draft));
+    Ok(())
+}
+
+async fn upload_member(
+    run: TaskRun<'_>,
+    workers: &[Worker],
+    manifest: &BackupManifest,
+    (address, files): (&String, &MemberFiles),
+) -> Result<(String, MemberFiles), StepOutcome> {
+    let worker =
+        workers.iter().find(|it| it.member.as_ref().is_some_and(|it| it.pod.name == host(address)));
+    // restic skips the files that are unchanged since the last snapshot of the same host and path.
+    let command = WorkerCommand::Upload {
+        host: address.clone(),
+        tags: manifest.backup.tags(SnapshotKind::Files),
+    };
+    let output = jobs::command(run, worker.ok_or_else(out_of_order)?, &command).await?;
+    let uploaded =
+        restic::uploaded(&output).map_err(|why| failed(format!("{}: {why}", host(address))))?;
+    Ok((address.clone(), MemberFiles { units: files.units.clone(), ..uploaded }))
+}
+
+async fn compare_with_before(
+    run: TaskRun<'_>,
+    draft: &BackupDraft,
+) -> Result<BTreeMap<String, Vec<RangeFingerprint>>, StepOutcome> {
+    let mut all = BTreeMap::new();
+    for database in &draft.manifest.definitions.databases {
+        let mut stable = Vec::new();
+        for (range, before) in draft.before.get(&database.name).into_iter().flatten() {
+            let after = databases::fingerprint(run, database, *range).await?;
+            // Queries hide expired rows, but the files may still have them.
+            let between = match ranges::has_expired_rows(database, *range, run.now()) {
+                true => continue,
+                false => StableFingerprint::between(before, &after),
+            };
+            stable.push(RangeFingerprint { range: *range, stable: between });
+        }
+        all.insert(database.name.clone(), stable);
+    }
+    Ok(all)
+}
+
+/// Takes the statement of each definition from after the cut. A sequence must not continue below the values in the exported rows.
+fn update_statements(definitions: &mut Definitions, later: &Definitions) {
+    for database in &mut definitions.databases {
+        let later = later.database(&database.name).into_iter().flat_map(|it| &it.definitions);
+        let later: BTreeMap<&str, &Definition> = later.map(|it| (it.key.as_str(), it)).collect();
+        for definition in &mut database.definitions {
+            if let Some(later) = later.get(definition.key.as_str()) {
+                definition.parts.clone_from(&later.parts);
+            }
+        }
+    }
+}
+
+pub(super) async fn commit(run: TaskRun<'_>) -> Result<BackupResult, StepOutcome> {
+    let manifest = run
+        .session
+        .draft
+        .borrow()
+        .as_ref()
+        .map(|it| it.manifest.clone())
+        .ok_or_else(out_of_order)?;
+    repository::write(
+        run,
+        manifest.backup.tags(SnapshotKind::Manifest),
+        manifest.encode().map_err(failed)?,
+    )
+    .await?;
+    Ok(BackupResult::Created {
+        added_bytes: manifest.members.values().map(|it| it.added_bytes).sum(),
+        changed_values: manifest.counts().1,
+        backup: manifest.backup,
+        omitted: manifest.definitions.omitted,
+    })
+}

@@ -1,0 +1,108 @@
+//! Typed access to the database of a backup or a restore.
+
+use db_engine::backup::{Backups, DatabaseDefinition, Definitions, Fingerprint, TimeRange};
+use db_engine::drivers::driver;
+use db_engine::engine::Topology;
+use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
+use tsinfra_model::observed::{DatabaseView, Observed, ReadScope};
+
+use super::session::{TaskRun, Worker, failed, out_of_order};
+use crate::apply::outcome::StepOutcome;
+
+pub(super) fn engine(run: TaskRun<'_>) -> Result<&'static dyn Backups, StepOutcome> {
+    driver(run.action.database.engine).info().backups.ok_or_else(out_of_order)
+}
+
+/// Reads the database's topology, and the pods of the members that have a Job. Fails if a different database responds.
+pub(super) async fn observe(run: TaskRun<'_>) -> Result<(Topology, Observed), StepOutcome> {
+    let (scope, plan) = (&run.action.database, run.context.plan);
+    let gets = run
+        .session
+        .workers
+        .borrow()
+        .iter()
+        .filter_map(|it| Some(it.member.as_ref()?.pod.clone()))
+        .collect();
+    let observed = run
+        .context
+        .world
+        .observe(&ReadScope { gets, databases: vec![scope.clone()], ..ReadScope::default() })
+        .await?;
+    if let Some((_, ids)) = run.context.guards {
+        ids.verify_and_save(&observed).await?;
+    }
+    let topology = match observed.databases.get(&scope.cluster) {
+        Some(DatabaseView::Available(topology)) => topology.clone(),
+        Some(DatabaseView::Unreachable { why }) => {
+            return Err(failed(format!("the database does not respond: {why}")));
+        }
+        _ => return Err(failed("no member is ready")),
+    };
+    match plan.basis.databases.get(&scope.cluster).filter(|it| it.cluster_id != topology.cluster_id)
+    {
+        Some(known) => Err(StepOutcome::ClusterIdMismatch(format!(
+            "the database reports cluster ID {} instead of {}",
+            topology.cluster_id, known.cluster_id
+        ))),
+        None => Ok((topology, observed)),
+    }
+}
+
+/// Returns the member beside which a Job runs.
+pub(super) fn member(worker: &Worker, topology: &Topology) -> Result<MemberHandle, StepOutcome> {
+    let process = worker.member.clone().ok_or_else(out_of_order)?;
+    let unlisted = || failed(format!("the database does not list {}", process.pod.name));
+    let (address, _) = topology.on_host(&process.pod.name).ok_or_else(unlisted)?;
+    let id = topology.running(address).map_err(failed)?.id;
+    Ok(MemberHandle {
+        pod: process.pod,
+        container: process.container,
+        id,
+        version: topology.version.clone(),
+    })
+}
+
+async fn request(run: TaskRun<'_>, request: DataRequest<'_>) -> Result<DataResponse, StepOutcome> {
+    run.context.world.access_data(&request).await.map_err(failed)
+}
+
+pub(super) async fn definitions(run: TaskRun<'_>) -> Result<Definitions, StepOutcome> {
+    match request(run, DataRequest::Definitions(&run.action.database)).await? {
+        DataResponse::Definitions(definitions) => Ok(definitions),
+        _ => Err(out_of_order()),
+    }
+}
+
+pub(super) async fn time_bounds(
+    run: TaskRun<'_>,
+    database: &DatabaseDefinition,
+) -> Result<Option<TimeRange>, StepOutcome> {
+    match request(run, DataRequest::TimeBounds(&run.action.database, database)).await? {
+        DataResponse::TimeBounds(bounds) => Ok(bounds),
+        _ => Err(out_of_order()),
+    }
+}
+
+pub(super) async fn fingerprint(
+    run: TaskRun<'_>,
+    database: &DatabaseDefinition,
+    range: TimeRange,
+) -> Result<Fingerprint, StepOutcome> {
+    match request(run, DataRequest::Fingerprint(&run.action.database, database, range)).await? {
+        DataResponse::Fingerprint(fingerprint) => Ok(fingerprint),
+        _ => Err(out_of_order()),
+    }
+}
+
+/// Runs an operation on a member, after proving that this process still holds the lock.
+pub(super) async fn operate(
+    run: TaskRun<'_>,
+    what: &str,
+    member: &MemberHandle,
+    operation: DataOperation<'_>,
+) -> Result<(), StepOutcome> {
+    run.lock.ok_or_else(out_of_order)?.confirm().await?;
+    run.watch(what, request(run, DataRequest::Operate(&run.action.database, member, operation)))
+        .await
+        .map(drop)
+}

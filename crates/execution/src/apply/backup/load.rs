@@ -1,0 +1,291 @@
+//! The first part of a restore: selects the backup, creates its definitions, and loads its files through one member.
+//!
+//! A mark on that member's volume records each loaded unit, so an interrupted restore continues with the same backup.
+
+use std::collections::BTreeSet;
+
+use db_engine::backup::{DatabaseDefinition, Definition, Definitions, RestoreStage};
+use db_engine::cluster::version_numbers;
+use sha2::{Digest as _, Sha256};
+use tsinfra_model::backup::manifest::BackupManifest;
+use tsinfra_model::backup::request::{DataOperation, MemberHandle};
+use tsinfra_model::backup::task::RestoreTarget;
+use tsinfra_model::backup::worker::WorkerCommand;
+use tsinfra_model::k8s::fields::hex;
+use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
+use tsinfra_model::wording::summarize_names;
+
+use super::session::{RestoreProgress, TaskRun, failed, out_of_order};
+use super::{databases, jobs, repository};
+use crate::apply::outcome::StepOutcome;
+
+/// The number of statements between two checks of the lock.
+const DEFINITIONS_PER_REQUEST: usize = 200;
+
+async fn marks(run: TaskRun<'_>) -> Result<BTreeSet<String>, StepOutcome> {
+    Ok(repository::command(run, "reading the progress", WorkerCommand::Marks)
+        .await?
+        .lines()
+        .map(str::to_owned)
+        .collect())
+}
+
+pub(super) async fn select(
+    run: TaskRun<'_>,
+    source: &RestoreSource,
+    part: Option<&DatabaseRestore>,
+    target: RestoreTarget,
+) -> Result<(), StepOutcome> {
+    let request = format!("{} {:?} {part:?}", source.repository.title(), source.made_by);
+    let prefix = format!("{}.", &hex(&Sha256::digest(request))[..8]);
+    let marks = if target == RestoreTarget::Resumed { marks(run).await? } else { BTreeSet::new() };
+    let started =
+        marks.iter().find_map(|it| it.strip_prefix(&prefix).filter(|id| !id.contains('.')));
+    let catalog = repository::catalog(run)?;
+    let backup = catalog
+        .select(&RestoreSource {
+            id: source.id.clone().or(started.map(str::to_owned)),
+            ..source.clone()
+        })
+        .map_err(failed)?;
+    if let Some(started) = started.filter(|it| *it != backup.id) {
+        return Err(failed(format!(
+            "an interrupted restore has loaded a part of backup {started}. Restore that backup, or delete what was loaded first"
+        )));
+    }
+    let snapshot = catalog.manifest(&backup.id).ok_or_else(out_of_order)?.to_owned();
+    let read = WorkerCommand::Read { snapshot };
+    let text = repository::read(run, ("reading the manifest", &backup), read).await?;
+    let manifest = BackupManifest::decode(&text).map_err(failed)?;
+    // Without a mark, a database of this name is not the work of an interrupted restore. A new cluster has no other databases.
+    let target = if target == RestoreTarget::Resumed && started.is_none() && part.is_some() {
+        RestoreTarget::New
+    } else {
+        target
+    };
+    let mark = format!("{prefix}{}", backup.id);
+    let manifest = BackupManifest { backup, ..manifest };
+    let restore = RestoreProgress {
+        manifest,
+        part: part.cloned(),
+        target,
+        mark: mark.clone(),
+        not_restored: Vec::new(),
+    };
+    check(run, &restore).await?;
+    if started.is_none() {
+        repository::command(run, "recording the progress", WorkerCommand::Unmark).await?;
+        repository::command(run, "recording the progress", WorkerCommand::Mark(mark)).await?;
+    }
+    run.session.restore.replace(Some(restore));
+    Ok(())
+}
+
+async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOutcome> {
+    let RestoreProgress { manifest, part, target, .. } = restore;
+    let (id, engine) = (&manifest.backup.id, run.action.database.engine);
+    if manifest.engine != engine {
+        return Err(failed(format!(
+            "backup {id} is from {}, but the cluster runs {}",
+            manifest.engine.title(),
+            engine.title()
+        )));
+    }
+    let (topology, _) = run.watch("checking the members", databases::observe(run)).await?;
+    let series = |version: &str| Vec::from_iter(version_numbers(version).into_iter().take(2));
+    if !topology.version.is_empty() && series(&topology.version) < series(&manifest.version) {
+        return Err(failed(format!(
+            "backup {id} is from version {}, which version {} may be unable to read. Restore it into the same version or a newer one",
+            manifest.version, topology.version
+        )));
+    }
+    let Some(part) = part else { return Ok(()) };
+    if manifest.definitions.database(&part.database).is_none() {
+        let names: Vec<&str> =
+            manifest.definitions.databases.iter().map(|it| it.name.as_str()).collect();
+        let known =
+            if names.is_empty() { "no databases".to_owned() } else { summarize_names(&names) };
+        return Err(failed(format!(
+            "backup {id} has no database `{}`. It has {known}",
+            part.database
+        )));
+    }
+    let live = run.watch("reading the definitions", databases::definitions(run)).await?;
+    match *target == RestoreTarget::New && live.database(&part.target).is_some() {
+        true => Err(failed(format!(
+            "database `{}` exists. Use --as to restore the backup under a different name",
+            part.target
+        ))),
+        false => Ok(()),
+    }
+}
+
+impl RestoreProgress {
+    /// Returns the databases to restore: each one's name in the backup, and its definition under the target's name.
+    pub(super) fn databases(&self) -> Vec<(&str, DatabaseDefinition)> {
+        let all = self.manifest.definitions.databases.iter();
+        let selected =
+            all.filter(|it| self.part.as_ref().is_none_or(|part| part.database == it.name));
+        let name = |it: &DatabaseDefinition| {
+            self.part.as_ref().map_or(&it.name, |part| &part.target).clone()
+        };
+        selected
+            .map(|it| (it.name.as_str(), DatabaseDefinition { name: name(it), ..it.clone() }))
+            .collect()
+    }
+}
+
+/// Returns the member that runs the statements and imports.
+pub(super) async fn loader(run: TaskRun<'_>) -> Result<MemberHandle, StepOutcome> {
+    let (topology, _) = run.watch("checking the members", databases::observe(run)).await?;
+    databases::member(&jobs::first(run)?, &topology)
+}
+
+pub(super) async fn run(run: TaskRun<'_>) -> Result<(), StepOutcome> {
+    let mut restore = run.session.restore.take().ok_or_else(out_of_order)?;
+    let (member, marks) = (loader(run).await?, marks(run).await?);
+    let existing = run.watch("reading the definitions", databases::definitions(run)).await?;
+    let live = define(run, &member, &mut restore, RestoreStage::First, existing.clone()).await?;
+    let live = define(run, &member, &mut restore, RestoreStage::BeforeRows, live).await?;
+    let selected = restore.databases();
+    let ticks = |it: &DatabaseDefinition| live.database(&it.name).map(|it| it.ticks_per_second);
+    if let Some((name, _)) =
+        selected.iter().find(|(_, it)| ticks(it).is_some_and(|found| found != it.ticks_per_second))
+    {
+        return Err(failed(format!(
+            "`{name}` has a different timestamp precision in the backup. Restore it with the precision of its source"
+        )));
+    }
+    let units = restore
+        .manifest
+        .members
+        .values()
+        .flat_map(|files| files.units.iter().map(move |unit| (files, unit)));
+    let units = units.filter_map(|(files, unit)| {
+        Some((files, unit, &selected.iter().find(|it| it.0 == unit.database)?.1))
+    });
+    let units: Vec<_> = units.collect();
+    for (at, (files, unit, target)) in units.iter().enumerate() {
+        let mark = format!("{}.{at}", restore.mark);
+        if marks.contains(&mark) && existing.database(&target.name).is_some() {
+            continue;
+        }
+        let what = format!("part {} of {} ({})", at + 1, units.len(), unit.database);
+        let download = WorkerCommand::Download {
+            snapshot: files.snapshot.clone(),
+            directory: unit.directory.clone(),
+        };
+        repository::read(run, (&format!("downloading {what}"), &restore.manifest.backup), download)
+            .await?;
+        databases::operate(
+            run,
+            &format!("loading {what}"),
+            &member,
+            DataOperation::Import(unit, target),
+        )
+        .await?;
+        repository::command(run, "recording the progress", WorkerCommand::Mark(mark)).await?;
+    }
+    let live = run.watch("reading the definitions", databases::definitions(run)).await?;
+    for (_, wanted) in selected.iter().filter(|_| restore.target != RestoreTarget::Existing) {
+        if let Some(found) = live.database(&wanted.name) {
+            databases::operate(
+                run,
+                "dropping deleted tables and columns",
+                &member,
+                DataOperation::DropExtras { wanted, found },
+            )
+            .await?;
+        }
+    }
+    define(run, &member, &mut restore, RestoreStage::AfterRows, live).await?;
+    run.session.restore.replace(Some(restore));
+    Ok(())
+}
+
+/// Creates the definitions of one stage that `live` lacks, and checks that they exist. Returns the definitions afterwards.
+pub(super) async fn define(
+    run: TaskRun<'_>,
+    member: &MemberHandle,
+    restore: &mut RestoreProgress,
+    stage: RestoreStage,
+    live: Definitions,
+) -> Result<Definitions, StepOutcome> {
+    // An existing database keeps its TTL, which could otherwise delete rows that the backup does not have.
+    if stage == RestoreStage::Last && restore.target == RestoreTarget::Existing {
+        return Ok(live);
+    }
+    let selected: Vec<DatabaseDefinition> =
+        restore.databases().into_iter().map(|it| it.1).collect();
+    let global = &restore.manifest.definitions.global;
+    let global = if stage == RestoreStage::First || restore.part.is_none() {
+        missing(global, &live.global, stage)
+    } else {
+        Vec::new()
+    };
+    let own: Vec<_> =
+        selected.iter().map(|it| (it.name.as_str(), missing_in(it, &live, stage))).collect();
+    if global.is_empty() && own.iter().all(|(_, all)| all.is_empty()) {
+        return Ok(live);
+    }
+    for (database, all) in &own {
+        for (at, definitions) in all.chunks(DEFINITIONS_PER_REQUEST).enumerate() {
+            let what = format!(
+                "creating the definitions of {database}: {} of {}",
+                at * DEFINITIONS_PER_REQUEST,
+                all.len()
+            );
+            databases::operate(run, &what, member, DataOperation::Define { database, definitions })
+                .await?;
+        }
+    }
+    let mut accepted = Vec::new();
+    let mut not_restored = Vec::new();
+    for definition in global {
+        let operation = DataOperation::Define { database: "", definitions: &[definition] };
+        match databases::operate(run, "creating users and other global objects", member, operation)
+            .await
+        {
+            // A privilege that a newer release rejects must not keep the rows from being restored.
+            Err(StepOutcome::Refused(why)) if stage != RestoreStage::First => {
+                not_restored.push(why)
+            }
+            result => accepted.push(result.map(|()| definition.clone())?),
+        }
+    }
+    let live = run.watch("reading the definitions", databases::definitions(run)).await?;
+    for wanted in selected.iter().filter(|_| restore.target != RestoreTarget::Existing) {
+        if let Some(definition) = missing_in(wanted, &live, stage).first() {
+            return Err(failed(format!(
+                "{} still lacks the definition `{}`, although the database accepted it",
+                wanted.name, definition.key
+            )));
+        }
+    }
+    let absent = Definition::missing(&accepted, &live.global).into_iter();
+    not_restored.extend(absent.map(|definition| {
+        format!("`{}` is missing, although the database accepted it", definition.key)
+    }));
+    restore.not_restored.extend(not_restored);
+    Ok(live)
+}
+
+fn missing<'a>(
+    wanted: &'a [Definition],
+    found: &[Definition],
+    stage: RestoreStage,
+) -> Vec<&'a Definition> {
+    Definition::missing(wanted, found).into_iter().filter(|it| it.stage == stage).collect()
+}
+
+fn missing_in<'a>(
+    wanted: &'a DatabaseDefinition,
+    live: &Definitions,
+    stage: RestoreStage,
+) -> Vec<&'a Definition> {
+    missing(
+        &wanted.definitions,
+        live.database(&wanted.name).map_or(&[], |it| &it.definitions),
+        stage,
+    )
+}

@@ -1,0 +1,164 @@
+//! The second part of a restore: compares the restored rows with the manifest, and only then sets TTLs and trims a time range.
+
+use std::time::Duration;
+
+use db_engine::backup::fingerprint::Strictness;
+use db_engine::backup::{DatabaseDefinition, Definitions, RestoreStage, TimeRange, ranges};
+use tsinfra_model::backup::format_time;
+use tsinfra_model::backup::manifest::RangeFingerprint;
+use tsinfra_model::backup::request::{DataOperation, MemberHandle};
+use tsinfra_model::backup::task::{BackupResult, RestoreTarget};
+use tsinfra_model::backup::worker::WorkerCommand;
+use tsinfra_model::stack::DatabaseRestore;
+
+use super::session::{RestoreProgress, TaskRun, failed, out_of_order};
+use super::{databases, load, repository};
+use crate::apply::outcome::StepOutcome;
+
+/// The most mismatches that an error lists.
+const MISMATCHES_SHOWN: usize = 5;
+
+/// A mismatch is read again after this time, because a query may reach a replica that is still loading.
+const RECHECK_DELAY: Duration = Duration::from_secs(5);
+
+pub(super) async fn run(run: TaskRun<'_>) -> Result<BackupResult, StepOutcome> {
+    let mut restore = run.session.restore.take().ok_or_else(out_of_order)?;
+    let member = load::loader(run).await?;
+    let live = run.watch("reading the definitions", databases::definitions(run)).await?;
+    let Comparison { mismatches, compared_values, skipped_values } =
+        compare(run, &restore, &live).await?;
+    if !mismatches.is_empty() {
+        if restore.target != RestoreTarget::Existing {
+            repository::record_damage(run, &restore.manifest.backup).await;
+        }
+        // The next run loads every unit again, from the same backup.
+        repository::command(run, "recording the progress", WorkerCommand::Unmark).await?;
+        repository::command(
+            run,
+            "recording the progress",
+            WorkerCommand::Mark(restore.mark.clone()),
+        )
+        .await?;
+        let more = mismatches.len().saturating_sub(MISMATCHES_SHOWN);
+        let more = if more > 0 { format!("; and {more} more") } else { String::new() };
+        let shown = mismatches[..mismatches.len().min(MISMATCHES_SHOWN)].join("; ");
+        return Err(failed(format!(
+            "the restored rows differ from backup {}: {shown}{more}",
+            restore.manifest.backup.id
+        )));
+    }
+    let mut kept_values = None;
+    if let Some(part) = restore.part.as_ref().filter(|it| it.from.or(it.to).is_some()) {
+        for (_, database) in restore.databases() {
+            kept_values = Some(trim(run, &member, &database, part).await?);
+        }
+    }
+    load::define(run, &member, &mut restore, RestoreStage::Last, live).await?;
+    let RestoreProgress { manifest, not_restored, .. } = restore;
+    Ok(BackupResult::Restored {
+        backup: manifest.backup,
+        compared_values,
+        skipped_values,
+        kept_values,
+        not_restored,
+    })
+}
+
+#[derive(Default)]
+struct Comparison {
+    mismatches: Vec<String>,
+    compared_values: u64,
+    skipped_values: u64,
+}
+
+async fn compare(
+    run: TaskRun<'_>,
+    restore: &RestoreProgress,
+    live: &Definitions,
+) -> Result<Comparison, StepOutcome> {
+    let may_have_more =
+        restore.manifest.has_every_replica || restore.target == RestoreTarget::Existing;
+    let strictness = if may_have_more { Strictness::AtLeast } else { Strictness::Exact };
+    let mut all = Comparison::default();
+    for (source, database) in restore.databases() {
+        let retention_seconds = live.database(&database.name).and_then(|it| it.retention_seconds);
+        let database = DatabaseDefinition { retention_seconds, ..database };
+        let what = format!("reading the rows of {}", database.name);
+        for RangeFingerprint { range, stable } in
+            restore.manifest.fingerprints.get(source).into_iter().flatten()
+        {
+            let read = async || {
+                Ok::<_, StepOutcome>(stable.mismatches(
+                    &run.watch(&what, databases::fingerprint(run, &database, *range)).await?,
+                    strictness,
+                ))
+            };
+            let mut mismatches = read().await?;
+            if !mismatches.is_empty() && all.mismatches.is_empty() {
+                run.sleep(RECHECK_DELAY).await;
+                mismatches = read().await?;
+            }
+            let (compared, changed) = stable.counts();
+            all.skipped_values += changed;
+            if ranges::has_expired_rows(&database, *range, run.now()) {
+                all.skipped_values += compared;
+                continue;
+            }
+            all.compared_values += compared;
+            let [start, end] = [range.start, range.end]
+                .map(|it| format_time(it / database.ticks_per_second.max(1)));
+            let when = if range.start < range.end {
+                format!(" from {start} to {end}")
+            } else {
+                String::new()
+            };
+            all.mismatches.extend(
+                mismatches.into_iter().map(|it| format!("in {}{when}, {it}", database.name)),
+            );
+        }
+    }
+    Ok(all)
+}
+
+/// Deletes the restored rows outside the requested time range, and checks that they are gone. Returns the number of values
+/// that remain.
+async fn trim(
+    run: TaskRun<'_>,
+    member: &MemberHandle,
+    database: &DatabaseDefinition,
+    part: &DatabaseRestore,
+) -> Result<u64, StepOutcome> {
+    let ticks = |seconds: i64| seconds.saturating_mul(database.ticks_per_second);
+    let (from, to) = (part.from.map_or(i64::MIN, ticks), part.to.map_or(i64::MAX, ticks));
+    let outside = async || {
+        let bounds =
+            run.watch("reading the time range", databases::time_bounds(run, database)).await?;
+        let sides = bounds.into_iter().flat_map(|it| {
+            [TimeRange { end: from.min(it.end), ..it }, TimeRange { start: to.max(it.start), ..it }]
+        });
+        Ok::<Vec<TimeRange>, StepOutcome>(sides.filter(|it| it.start < it.end).collect())
+    };
+    for range in outside().await? {
+        databases::operate(
+            run,
+            "deleting the rows outside the range",
+            member,
+            DataOperation::DeleteRows(database, range),
+        )
+        .await?;
+        if !run
+            .watch("reading the time range", databases::fingerprint(run, database, range))
+            .await?
+            .is_empty()
+        {
+            return Err(failed(format!(
+                "{} still has rows outside the requested range",
+                database.name
+            )));
+        }
+    }
+    let bounds = run.watch("reading the time range", databases::time_bounds(run, database)).await?;
+    let Some(range) = bounds else { return Ok(0) };
+    let kept = run.watch("reading the time range", databases::fingerprint(run, database, range));
+    Ok(kept.await?.values().map(|it| it.count).sum())
+}

@@ -1,0 +1,97 @@
+//! Waits for asynchronous replicas to catch up, before and after a step's action. A running member may still lack data.
+
+pub(super) mod comparison;
+
+use std::time::Duration;
+
+use db_engine::engine::{Topology, host};
+use db_engine::replication::{BLOCKED, CatchUp, STALL, Verdict, links};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::replication::{holders, unclean_stop};
+use tsinfra_model::observed::{DatabaseScope, DatabaseView, Observed, ReadScope};
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::step::{GroupSelection, GroupSelector};
+
+use super::outcome::StepOutcome;
+use super::step_context::StepContext;
+
+/// How long a step delays its action for lagging replicas that are still catching up.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(1200);
+
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Reads the replication lag of the selected replicas once. Returns `None` if they have caught up, or else the reason to wait.
+///
+/// `observed` must hold the database's current topology. Nothing is read if none of the replicas is asynchronous.
+///
+/// # Errors
+/// [`StepOutcome::Stale`] if a new plan is needed: replication has stalled, or a member to copy data from has stopped uncleanly.
+/// [`StepOutcome::TimedOut`] if a member that sends data to a replica is blocked.
+pub(super) async fn check_lag(
+    context: &StepContext<'_>,
+    replicas: Option<GroupSelection<'_>>,
+    observed: &Observed,
+    tracker: &mut CatchUp,
+) -> Result<Option<String>, StepOutcome> {
+    let Some(replicas) = replicas else { return Ok(None) };
+    let view = observed.databases.get(replicas.cluster);
+    let (Some(database), Some(DatabaseView::Available(topology))) =
+        (context.plan.database(replicas.cluster), view)
+    else {
+        return Ok(None);
+    };
+    let groups = replicas.groups(topology);
+    if groups.is_empty() {
+        return Ok(None);
+    }
+    let pods = holders(database, topology, groups.iter().copied());
+    let mut scope = ReadScope::default();
+    scope.add_metrics(database, pods.clone());
+    let metrics = match context.world.observe(&scope).await {
+        Ok(metrics) => metrics,
+        Err(error) => return Ok(Some(format!("the replication lag is unknown: {error}"))),
+    };
+    if let Some(member) = newly_unclean(context.plan, (database, topology), replicas, &metrics) {
+        return Err(StepOutcome::Stale(format!(
+            "{member} stopped uncleanly, so its replicas may be missing rows"
+        )));
+    }
+    let reports = metrics.replication_reports(database, &pods);
+    let required = match replicas.selector {
+        GroupSelector::Restart(address) => Some(address.as_str()),
+        _ => None,
+    };
+    let links = links(topology, groups.into_iter(), &reports, required);
+    match tracker.evaluate(&links, &mut context.first_seen.borrow_mut(), context.world.elapsed()) {
+        Verdict::CaughtUp => Ok(None),
+        Verdict::Waiting(why) => Ok(Some(why)),
+        Verdict::Stalled(why) => Err(StepOutcome::Stale(format!(
+            "replication has been stalled for {}s: {why}",
+            STALL.as_secs()
+        ))),
+        Verdict::Blocked { link, sender } => Err(StepOutcome::TimedOut(format!(
+            "{link} and has acknowledged nothing for {} minutes. If a node lost power, {sender} may wait on a dead \
+             connection for 15 minutes or longer. To reset the connection now, run `kubectl delete pod -n {} {sender}`. \
+             Queries can miss rows until the pod has restarted",
+            BLOCKED.as_secs() / 60,
+            database.namespace
+        ))),
+    }
+}
+
+/// Returns a member that a step copies data from, if that member had an unclean stop that the plan does not account for.
+fn newly_unclean<'a>(
+    plan: &Plan,
+    (database, topology): (&DatabaseScope, &'a Topology),
+    replicas: GroupSelection<'_>,
+    metrics: &Observed,
+) -> Option<&'a str> {
+    let known = plan.inventory.clusters.get(replicas.cluster).map(|it| &it.unclean_stops);
+    replicas.copy_sources(topology).into_iter().map(|address| host(address)).find(|name| {
+        let pod =
+            metrics.objects.get(&ObjectKey::namespaced(Kind::Pod, &database.namespace, *name));
+        let stop = known.and_then(|all| all.get(*name));
+        pod.and_then(|pod| unclean_stop(database, pod))
+            .is_some_and(|evidence| stop.is_none_or(|it| it.is_repaired && it.evidence != evidence))
+    })
+}

@@ -1,0 +1,195 @@
+//! Saves the inventory (the stack's state) after an apply, or deletes it once the whole stack is deleted.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::inventory::Inventory;
+use tsinfra_model::k8s::fields;
+use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
+use tsinfra_model::observed::{ListRequest, Observed, ReadScope};
+use tsinfra_model::plan::step::{Action, StepName};
+use tsinfra_model::plan::{Plan, PlanPurpose};
+use tsinfra_model::world::World;
+
+use super::identity::ClusterIds;
+use super::lock_guard::LockGuard;
+use super::outcome::{ApplyOutcome, StepOutcome};
+use super::step_context::ApplyGuards;
+
+/// Saves the stack's state if the lock is still held, so that a paused process cannot overwrite the next lock holder's state.
+pub async fn save(
+    world: &dyn World,
+    lock_guard: &LockGuard<'_>,
+    inventory: &Inventory,
+) -> Result<(), StepOutcome> {
+    lock_guard.confirm().await?;
+    Ok(world.save_inventory(inventory).await?)
+}
+
+/// Saves the stack's state after an apply, listing the objects that still exist. A completed destroy deletes the state instead,
+/// unless the state still lists retained objects.
+///
+/// Returns true if nothing remains of the stack.
+pub(super) async fn finalize(
+    world: &dyn World,
+    plan: &Plan,
+    (lock_guard, cluster_ids): ApplyGuards<'_>,
+    outcome: &mut ApplyOutcome,
+) -> bool {
+    let complete = outcome.done.len() == plan.steps.len();
+    // An earlier write may still take effect, and would overwrite this one.
+    outcome.inventory_error = cluster_ids.unconfirmed_save();
+    if outcome.inventory_error.is_some() {
+        return false;
+    }
+    let result = match observe_inventory(world, plan, cluster_ids, outcome).await {
+        Ok(inventory)
+            if complete && is_stack_removal(plan.purpose) && inventory.items.is_empty() =>
+        {
+            delete_inventory(world, lock_guard, plan).await.map(|()| true)
+        }
+        Ok(inventory) => save(world, lock_guard, &inventory).await.map(|()| false),
+        Err(step_outcome) => Err(step_outcome),
+    };
+    result.unwrap_or_else(|step_outcome| {
+        outcome.inventory_error = Some(step_outcome);
+        false
+    })
+}
+
+fn is_stack_removal(purpose: PlanPurpose) -> bool {
+    matches!(purpose, PlanPurpose::Destroy | PlanPurpose::Forget)
+}
+
+async fn delete_inventory(
+    world: &dyn World,
+    lock_guard: &LockGuard<'_>,
+    plan: &Plan,
+) -> Result<(), StepOutcome> {
+    lock_guard.confirm().await?;
+    Ok(world.delete_inventory(&plan.namespace, &plan.stack).await?)
+}
+
+/// Returns the objects targeted by write requests that received no response. Those writes may still take effect.
+fn unconfirmed_objects(plan: &Plan, outcome: &ApplyOutcome) -> BTreeSet<ObjectKey> {
+    let unknown = outcome
+        .failed
+        .iter()
+        .filter(|(_, step_outcome)| matches!(step_outcome, StepOutcome::Unknown(_)));
+    unknown.filter_map(|(id, _)| plan.steps.get(id)?.action.object().cloned()).collect()
+}
+
+/// Reads the stack's objects and returns its state, with UIDs filled in and deleted objects removed.
+///
+/// An object stays listed if a write to it got no response. So does a PVC deleted outside tsinfra, so that the next plan can
+/// check its volume for data. Same-named objects of other owners are omitted. An unexpected cluster ID is reported, not stored.
+async fn observe_inventory(
+    world: &dyn World,
+    plan: &Plan,
+    cluster_ids: &ClusterIds<'_>,
+    outcome: &mut ApplyOutcome,
+) -> Result<Inventory, StepOutcome> {
+    let claims = ListRequest {
+        kind: Kind::PersistentVolumeClaim,
+        namespace: Some(plan.namespace.clone()),
+        labels: [(LABEL_STACK.to_owned(), plan.stack.clone())].into(),
+    };
+    let scope = ReadScope {
+        lists: vec![claims],
+        gets: plan.inventory.items.keys().cloned().collect(),
+        databases: plan.databases.clone(),
+        ..ReadScope::default()
+    };
+    let observed = world.observe(&scope).await?;
+    match cluster_ids.compare(&observed) {
+        Err(StepOutcome::ClusterIdMismatch(why)) => outcome.cluster_id_mismatch = Some(why),
+        // New IDs are saved with the rest of the inventory.
+        compared => drop(compared?),
+    }
+    let unconfirmed = unconfirmed_objects(plan, outcome);
+    let mut inventory = cluster_ids.inventory();
+    inventory.items.retain(|key, item| match observed.objects.get(key) {
+        Some(live) if item.released => live.label(LABEL_STACK) == Some(&plan.stack),
+        Some(live) => item.uid == live.uid() || live.label(LABEL_STACK) == Some(&plan.stack),
+        None => {
+            let was_deleted_by_others =
+                key.kind == Kind::PersistentVolumeClaim && item.is_expected();
+            unconfirmed.contains(key) || was_deleted_by_others
+        }
+    });
+    // StatefulSets create PVCs, which may outlive them. The PVCs of a released StatefulSet do not belong to this stack.
+    let sets = &plan.inventory.items;
+    let is_managed = |set: &ObjectKey| sets.get(set).is_some_and(|item| !item.released);
+    let claims = observed.of_kind(Kind::PersistentVolumeClaim).map(|(key, _)| key);
+    let claims: Vec<&ObjectKey> = claims
+        .filter(|claim| {
+            plan.inventory.pools.set_of_claim(claim).is_some_and(|set| is_managed(&set))
+        })
+        .collect();
+    for key in claims {
+        inventory.items.entry(key.clone()).or_default();
+    }
+    for (key, item) in &mut inventory.items {
+        if let Some(live) = observed.objects.get(key) {
+            item.update_from_live(live.uid(), live.is_terminating());
+        }
+    }
+    mark_applied(plan, outcome, &observed, &mut inventory);
+    for (name, cluster) in &mut inventory.clusters {
+        let reset = StepName::ResetMigration(name).into();
+        cluster.is_migration_limited &= !outcome.done.contains(&reset);
+        cluster.is_wal_size_lowered &= !outcome.done.contains(&StepName::ResetWal(name).into());
+        for (pod, sent) in &mut cluster.online_settings {
+            sent.is_confirmed |= outcome.done.contains(&StepName::SetOnline(name, pod).into());
+        }
+        if outcome.done.contains(&StepName::Repaired(name).into()) {
+            cluster.unclean_stops.values_mut().for_each(|stop| stop.is_repaired = true);
+        }
+    }
+    for step_outcome in outcome.failed.values() {
+        if let StepOutcome::ReplicaGap { cluster, member, .. } = step_outcome
+            && let Some(cluster) = inventory.clusters.get_mut(cluster)
+        {
+            cluster.unclean_stops.entry(member.clone()).or_default().is_repaired = false;
+        }
+    }
+    for (cluster, database, verify) in plan.restores() {
+        if let Some(cluster) =
+            inventory.clusters.get_mut(cluster).filter(|_| outcome.done.contains(verify))
+        {
+            cluster.restoring.remove(database);
+        }
+    }
+    let may_exist =
+        |key: &ObjectKey| observed.objects.contains_key(key) || unconfirmed.contains(key);
+    if is_stack_removal(plan.purpose) && !inventory.items.keys().any(may_exist) {
+        inventory.items.clear();
+    }
+    Ok(inventory)
+}
+
+/// Marks a manifest as applied in the state if its step completed, or if the live object matches it despite a step timeout.
+fn mark_applied(
+    plan: &Plan,
+    outcome: &ApplyOutcome,
+    observed: &Observed,
+    inventory: &mut Inventory,
+) {
+    for (id, step) in &plan.steps {
+        let (Action::Create { object, manifest } | Action::Update { object, manifest, .. }) =
+            &step.action
+        else {
+            continue;
+        };
+        let (Some(live), Some(item)) =
+            (observed.objects.get(object), inventory.items.get_mut(object))
+        else {
+            continue;
+        };
+        let owned = &live.own_fields(manifest);
+        if outcome.done.contains(id)
+            || fields::changed_fields(manifest, &live.value, owned).is_empty()
+        {
+            item.mark_applied(manifest);
+        }
+    }
+}

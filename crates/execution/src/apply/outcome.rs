@@ -1,0 +1,174 @@
+//! The outcomes of a step and of an apply.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tsinfra_model::lock::StackLock;
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::policy::window::Postponement;
+use tsinfra_model::plan::step::StepId;
+use tsinfra_model::wording::escape_untrusted;
+use tsinfra_model::world::{ReadError, StepOutput, WriteError};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StepOutcome {
+    /// The cluster has changed since the plan was made. The step did nothing.
+    Stale(String),
+    /// Kubernetes rejected the step's action, or the action failed permanently.
+    Refused(String),
+    /// A replica on the pod `member` of `cluster` lacks rows that another replica has. The step did nothing.
+    ReplicaGap { cluster: String, member: String, why: String },
+    /// The action may or may not have taken effect.
+    Unknown(String),
+    /// The timeout expired. The operation may still complete.
+    TimedOut(String),
+    /// The user stopped the apply. The operation may still complete.
+    Interrupted,
+    /// The cluster could not be read.
+    ReadFailed(String),
+    /// The stack lock was lost, and this process has written nothing since.
+    LockLost(String),
+    /// A database reports a different cluster ID than the stack's state records.
+    ClusterIdMismatch(String),
+}
+
+/// The output of a completed step, or the reason that the step did not complete.
+pub(super) type StepResult = Result<Option<StepOutput>, StepOutcome>;
+
+impl StepOutcome {
+    pub fn describe(&self) -> (&'static str, &str) {
+        match self {
+            Self::Stale(why) => ("stale", why),
+            Self::Refused(why) | Self::ReplicaGap { why, .. } => ("refused", why),
+            Self::Unknown(why) => ("unknown", why),
+            Self::TimedOut(why) => ("timed out", why),
+            Self::Interrupted => {
+                ("interrupted", "stopped by the user; the step may still complete")
+            }
+            Self::ReadFailed(why) => ("unseen", why),
+            Self::LockLost(why) => ("lost the lock", why),
+            Self::ClusterIdMismatch(why) => ("another database", why),
+        }
+    }
+}
+
+impl From<WriteError> for StepOutcome {
+    fn from(refused: WriteError) -> Self {
+        match refused {
+            WriteError::Stale(why) => Self::Stale(why),
+            WriteError::Denied(why) | WriteError::Busy(why) => Self::Refused(why),
+            WriteError::Unknown(why) => Self::Unknown(why),
+        }
+    }
+}
+
+impl From<ReadError> for StepOutcome {
+    fn from(error: ReadError) -> Self {
+        Self::ReadFailed(error.to_string())
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LockError {
+    Taken(StackLock),
+    /// The Lease could not be read or written.
+    Failed(String),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ApplyOutcome {
+    pub done: BTreeSet<StepId>,
+    /// The output of each completed step that produced any, such as a Job's termination message.
+    pub outputs: BTreeMap<StepId, StepOutput>,
+    /// Steps that ended without completing.
+    pub failed: BTreeMap<StepId, StepOutcome>,
+    /// The steps that did not start because they did not fit in the maintenance window.
+    pub postponed: BTreeMap<StepId, Postponement>,
+    pub inventory_error: Option<StepOutcome>,
+    /// The reason that the plan is stale. If set, no step ran.
+    pub stale: Option<String>,
+    /// Set if a database reported an unexpected cluster ID.
+    pub cluster_id_mismatch: Option<String>,
+    /// The reason that the lock was not acquired. If set, at most the namespace was created.
+    pub lock_error: Option<LockError>,
+}
+
+impl ApplyOutcome {
+    pub(super) fn add(&mut self, (id, result): (StepId, StepResult)) {
+        match result {
+            Ok(output) => {
+                self.outputs.extend(output.map(|output| (id.clone(), output)));
+                self.done.insert(id);
+            }
+            Err(step_outcome) => drop(self.failed.insert(id, step_outcome)),
+        }
+    }
+
+    pub fn is_in_doubt(&self) -> bool {
+        self.failed
+            .values()
+            .chain(&self.inventory_error)
+            .any(|step_outcome| matches!(step_outcome, StepOutcome::Unknown(_)))
+    }
+
+    /// True if a step ended because the run was asked to stop.
+    pub fn was_interrupted(&self) -> bool {
+        self.failed.values().any(|it| *it == StepOutcome::Interrupted)
+    }
+
+    /// Explains why a run of `plan` did not complete. The texts are safe to print.
+    pub fn reasons(&self, plan: &Plan) -> Vec<String> {
+        let steps = self.failed.iter().map(|(id, end)| {
+            let title = plan.steps.get(id).map_or(id.0.as_str(), |step| &step.title);
+            let (how, why) = end.describe();
+            format!("{title}: {}: {why}", end_label(how))
+        });
+        let id_mismatch =
+            self.cluster_id_mismatch.as_ref().map(|why| format!("different database: {why}"));
+        let unsaved = |end: &StepOutcome| {
+            format!("the stack's state could not be saved: {}", end.describe().1)
+        };
+        let lock = self.lock_error.as_ref().map(|not_held| match not_held {
+            LockError::Taken(lock) => format!("the stack is locked by {}", lock.holder),
+            LockError::Failed(why) => why.clone(),
+        });
+        let postponed = self.postponed.values().next().map(|it| it.why.clone());
+        let others = [
+            self.stale.clone(),
+            id_mismatch,
+            self.inventory_error.as_ref().map(unsaved),
+            lock,
+            postponed,
+        ];
+        steps.chain(others.into_iter().flatten()).map(|line| escape_untrusted(&line)).collect()
+    }
+
+    /// True if nothing failed, and the remaining steps wait for the maintenance window.
+    pub fn is_only_postponed(&self) -> bool {
+        !self.postponed.is_empty()
+            && self.failed.is_empty()
+            && self.inventory_error.is_none()
+            && self.cluster_id_mismatch.is_none()
+    }
+
+    pub fn has_timed_out(&self) -> bool {
+        self.failed.values().any(|it| matches!(it, StepOutcome::TimedOut(_)))
+    }
+
+    pub fn is_complete(&self, plan: &Plan) -> bool {
+        self.done.len() == plan.steps.len()
+            && self.inventory_error.is_none()
+            && self.lock_error.is_none()
+            && self.stale.is_none()
+            && self.cluster_id_mismatch.is_none()
+    }
+}
+
+/// Converts the JSON value of a step's result (`how`) to a label for users. The JSON values must stay stable.
+pub fn end_label(how: &str) -> &str {
+    match how {
+        "unknown" => "result unknown",
+        "unseen" => "read failed",
+        "another database" => "different database",
+        other => other,
+    }
+}

@@ -1,0 +1,211 @@
+//! Checks a step's preconditions and performs its action. Retries after a transient condition, such as a missed probe or a busy
+//! database, are time-limited and reported to the user.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use db_engine::engine::host;
+use db_engine::replication::CatchUp;
+use tsinfra_model::observed::{DatabaseView, Observed};
+use tsinfra_model::plan::step::{Action, Step, StepId, Until};
+use tsinfra_model::wording::seconds;
+use tsinfra_model::world::{StepOutput, WriteError};
+
+use super::catch_up::comparison::{Comparisons, UncomparedGroups};
+use super::event::StepEventKind;
+use super::lock_guard::long_request::LongRequest;
+use super::lock_guard::{POLL_INTERVAL, sleep_renewing_lease};
+use super::outcome::StepOutcome;
+use super::step_context::StepContext;
+use super::step_progress::StepProgress;
+use super::{catch_up, expect, rollback, wait};
+
+/// How long a step's precondition may keep failing before the plan is declared stale. The delay tolerates a missed readiness
+/// probe: probes run every few seconds, and one success makes a pod ready again.
+pub(super) const RECHECK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long to retry a statement while the database is busy. IoTDB cleans up for a few seconds after a region migration, and a
+/// manual migration may take minutes.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(600);
+
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
+
+/// Retries a step's action while a precondition fails, the database is busy or replicas lag. Each cause has a timeout.
+pub(super) async fn act_with_retries(
+    context: &StepContext<'_>,
+    id: &StepId,
+    step: &Step,
+    report: &impl Fn(StepEventKind),
+) -> Result<ActionAttempt, StepOutcome> {
+    let (world, lock_guard) = (context.world, context.guards.map(|(lock_guard, _)| lock_guard));
+    let (mut unmet_since, mut busy_since, mut backoff) = (None, None, POLL_INTERVAL);
+    let (mut replicas, mut lagging_since, mut reported_at) = (CatchUp::default(), None, None);
+    // A step without a completion condition can spend its whole timeout on retries.
+    let retry_timeout = if step.until.waits() {
+        BUSY_TIMEOUT
+    } else {
+        BUSY_TIMEOUT.max(Duration::from_secs(step.timeout_seconds))
+    };
+    let mut comparisons = Comparisons::default();
+    loop {
+        match act(context, (id, step), &mut replicas, &comparisons, report).await? {
+            ActionAttempt::Uncompared(groups) => {
+                Box::pin(comparisons.run_round(context, groups, report)).await?;
+                (unmet_since, lagging_since, replicas) = (None, None, CatchUp::default());
+            }
+            ActionAttempt::Lagging(why) => {
+                let since = *lagging_since.get_or_insert(world.elapsed());
+                if world.elapsed().saturating_sub(since) >= catch_up::TIMEOUT {
+                    let timeout = seconds(catch_up::TIMEOUT.as_secs());
+                    return Err(StepOutcome::TimedOut(format!(
+                        "replicas did not catch up within {timeout}: {why}"
+                    )));
+                }
+                if reported_at.is_none_or(|at| world.elapsed() >= at + POLL_INTERVAL) {
+                    reported_at = Some(world.elapsed());
+                    report(StepEventKind::waiting(why));
+                }
+                unmet_since = None;
+                sleep_renewing_lease(world, lock_guard, context.stop, catch_up::POLL_INTERVAL)
+                    .await?;
+            }
+            ActionAttempt::PreconditionUnmet(why) => {
+                replicas = CatchUp::default();
+                let since = *unmet_since.get_or_insert(world.elapsed());
+                if world.elapsed().saturating_sub(since) >= RECHECK_TIMEOUT {
+                    return Err(StepOutcome::Stale(why));
+                }
+                report(StepEventKind::waiting(why));
+                sleep_renewing_lease(world, lock_guard, context.stop, POLL_INTERVAL).await?;
+            }
+            ActionAttempt::Busy(why) => {
+                let since = *busy_since.get_or_insert(world.elapsed());
+                if world.elapsed().saturating_sub(since) >= retry_timeout {
+                    let timeout = seconds(retry_timeout.as_secs());
+                    return Err(StepOutcome::Refused(format!("{why} (retried for {timeout})")));
+                }
+                let next = format!("retrying in {}", seconds(backoff.as_secs()));
+                let why = vec![why, next];
+                report(StepEventKind::Waiting { done: 0, total: 0, counts: Vec::new(), why });
+                sleep_renewing_lease(world, lock_guard, context.stop, backoff).await?;
+                (unmet_since, lagging_since, backoff) = (None, None, BACKOFF_MAX.min(backoff * 2));
+                replicas = CatchUp::default();
+            }
+            attempt => return Ok(attempt),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum ActionAttempt {
+    Done(Option<StepOutput>),
+    /// Skipped: the operation is already in progress or complete.
+    Skipped,
+    /// Not performed: a precondition failed, but may hold shortly.
+    PreconditionUnmet(String),
+    /// Not performed: the database is busy with another operation.
+    Busy(String),
+    /// Not performed: a replica has not caught up.
+    Lagging(String),
+    /// Not performed: the replicas that the action copies must be compared first.
+    Uncompared(UncomparedGroups),
+}
+
+async fn act(
+    context: &StepContext<'_>,
+    (id, step): (&StepId, &Step),
+    replicas: &mut CatchUp,
+    comparisons: &Comparisons,
+    report: &impl Fn(StepEventKind),
+) -> Result<ActionAttempt, StepOutcome> {
+    let fence = context.guards.filter(|_| step.action.object().is_some());
+    // Take the permit before observing, so that no other step writes between the check and the action.
+    let permit = match fence {
+        Some((lock_guard, _)) => Some(lock_guard.write_permit().await),
+        None => None,
+    };
+    let mut action = Cow::Borrowed(&step.action);
+    if !step.expects.is_empty() {
+        let observed = context.world.observe(&expect::scope(step, context.plan)).await?;
+        if let Some((_, cluster_ids)) = context.guards
+            && cluster_ids.compare(&observed)?
+        {
+            // Saving the inventory needs the permit too, and the observation is out of date afterwards.
+            drop(permit);
+            cluster_ids.verify_and_save(&observed).await?;
+            return Box::pin(act(context, (id, step), replicas, comparisons, report)).await;
+        }
+        // An earlier apply or an operator has already started the removal.
+        if rollback::is_removal_started(&step.until, &observed) {
+            return Ok(ActionAttempt::Skipped);
+        }
+        if let Some(why) = expect::find_violation(step, &observed) {
+            return match expect::is_transient(step, &observed) {
+                true => Ok(ActionAttempt::PreconditionUnmet(why)),
+                false => Err(StepOutcome::Stale(why)),
+            };
+        }
+        // An earlier apply or an operator has already run the statement, and the database would reject a repeat.
+        if matches!(step.until, Until::Database { .. })
+            && wait::evaluate(&step.until, &observed) == StepProgress::Done
+        {
+            return Ok(ActionAttempt::Skipped);
+        }
+        if let Some(why) =
+            catch_up::check_lag(context, step.catch_up_before(), &observed, replicas).await?
+        {
+            return Ok(ActionAttempt::Lagging(why));
+        }
+        if let Some(groups) = comparisons.pending(context.plan, step, &observed) {
+            return Ok(ActionAttempt::Uncompared(groups));
+        }
+        action = resolve_member_ids(&step.action, &observed)?;
+    }
+    let action = match fence {
+        Some((lock_guard, cluster_ids)) => {
+            lock_guard.begin(id).await?;
+            cluster_ids.pin(&action)
+        }
+        None => Cow::Borrowed(action.as_ref()),
+    };
+    let response = context.world.perform(&action);
+    let performed = match action.as_ref() {
+        Action::Execute { member, statement, .. } if statement.needs_response() => {
+            let activity = format!("{} is running the statement", member.name);
+            let timeout = Duration::from_secs(step.timeout_seconds);
+            Box::pin(LongRequest { context, activity, timeout }.wait(response, report)).await?
+        }
+        _ => response.await,
+    };
+    let not_done = matches!(
+        performed,
+        Err(WriteError::Stale(_) | WriteError::Denied(_) | WriteError::Busy(_))
+    );
+    if let (Some((lock_guard, _)), true) = (context.guards, not_done) {
+        lock_guard.finish(id).await;
+    }
+    drop(permit);
+    match performed {
+        Err(WriteError::Busy(why)) => Ok(ActionAttempt::Busy(why)),
+        performed => Ok(performed.map(ActionAttempt::Done)?),
+    }
+}
+
+/// Replaces member addresses in a statement with their current IDs. IDs are assigned when members join, which may be after
+/// planning.
+fn resolve_member_ids<'a>(
+    action: &'a Action,
+    observed: &Observed,
+) -> Result<Cow<'a, Action>, StepOutcome> {
+    let Action::Execute { member, database, statement } = action else {
+        return Ok(Cow::Borrowed(action));
+    };
+    let Some(DatabaseView::Available(topology)) = observed.databases.get(&database.cluster) else {
+        return Ok(Cow::Borrowed(action));
+    };
+    let statement = topology.with_ids(statement).map_err(|address| {
+        StepOutcome::Stale(format!("the database does not list {}", host(&address)))
+    })?;
+    let (member, database) = (member.clone(), database.clone());
+    Ok(Cow::Owned(Action::Execute { member, database, statement }))
+}

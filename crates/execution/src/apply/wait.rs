@@ -1,0 +1,360 @@
+//! Checks a step's completion condition against data read from the cluster, and explains why the condition does not hold yet.
+
+mod expansion;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::drivers::terms_for_member;
+use db_engine::engine::{Topology, host};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::names;
+use tsinfra_model::observed::{DatabaseView, LiveObject, Observed, ReadScope};
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::step::Until;
+use tsinfra_model::wording::replica_count;
+
+pub use super::step_progress::StepProgress;
+use super::step_progress::pending;
+use super::{jobs, pods};
+
+pub fn scope(until: &Until, plan: &Plan) -> ReadScope {
+    let database = |cluster: &str| ReadScope {
+        databases: plan.database(cluster).into_iter().cloned().collect(),
+        ..ReadScope::default()
+    };
+    let events_in = Some(plan.namespace.clone());
+    let scope = match until {
+        Until::Accepted | Until::Elapsed { .. } => ReadScope::default(),
+        Until::JobCompleted { object } | Until::PodsGone { object } => ReadScope {
+            gets: vec![object.clone()],
+            pods_of: vec![object.clone()],
+            events_in,
+            ..ReadScope::default()
+        },
+        Until::RolledOut { object, .. } | Until::Started { object, .. } => ReadScope {
+            gets: vec![object.clone()],
+            pods_of: vec![object.clone()],
+            claims_of: vec![object.clone()],
+            events_in,
+            ..ReadScope::default()
+        },
+        Until::Expanded { claim, .. } => {
+            ReadScope { gets: vec![claim.clone()], events_in, ..ReadScope::default() }
+        }
+        Until::Gone { object } => ReadScope {
+            gets: vec![object.clone()],
+            // The node that must confirm the pod's termination may be down.
+            events_in: events_in.filter(|_| object.kind == Kind::Pod),
+            ..ReadScope::default()
+        },
+        Until::ControllerSynced { object } | Until::UidGone { object, .. } => {
+            ReadScope { gets: vec![object.clone()], ..ReadScope::default() }
+        }
+        Until::Restarted { object, .. } => {
+            ReadScope { gets: vec![object.clone()], events_in, ..ReadScope::default() }
+        }
+        Until::Recreated { object, set, .. } => {
+            ReadScope { gets: vec![object.clone(), set.clone()], ..ReadScope::default() }
+        }
+        Until::Released { claim, volume } => {
+            ReadScope { gets: vec![claim.clone(), volume.clone()], ..ReadScope::default() }
+        }
+        Until::Joined { cluster, addresses, .. } => {
+            let pod =
+                |address: &String| ObjectKey::namespaced(Kind::Pod, &plan.namespace, host(address));
+            let sets: BTreeSet<_> =
+                addresses.iter().filter_map(|it| names::set_of_pod(&pod(it))).collect();
+            ReadScope { pods_of: sets.into_iter().collect(), events_in, ..database(cluster) }
+        }
+        Until::MemberRejoined { cluster, object, .. } => ReadScope {
+            pods_of: names::set_of_pod(object).into_iter().collect(),
+            events_in,
+            ..database(cluster)
+        },
+        // Data may move for hours, and pods are irrelevant to that.
+        Until::MemberRemoved { cluster, .. } | Until::Database { cluster, .. } => database(cluster),
+    };
+    ReadScope { names: plan.inventory.pools.clone(), ..scope }
+}
+
+pub fn evaluate(until: &Until, observed: &Observed) -> StepProgress {
+    match until {
+        // The caller handles elapsed time.
+        Until::Accepted | Until::Elapsed { .. } => StepProgress::Done,
+        Until::RolledOut { object, replicas } => rollout_progress(object, *replicas, observed),
+        Until::Started { object, replicas } => startup_progress(object, *replicas, observed),
+        Until::ControllerSynced { object } => controller_sync_progress(object, observed),
+        Until::Gone { object } => deletion_progress(object, observed),
+        Until::UidGone { object, uid } => uid_gone_progress(object, uid, observed),
+        Until::Recreated { object, uid, set } => recreation_progress(object, uid, set, observed),
+        Until::Restarted { object, uid, since } => {
+            progress_from_check(pods::check_restarted((object, uid), since.as_deref(), observed))
+        }
+        Until::JobCompleted { object } => jobs::progress(object, observed),
+        Until::PodsGone { object } => pod_deletion_progress(object, observed),
+        Until::Released { claim, volume } => release_progress(claim, volume, observed),
+        Until::MemberRemoved { cluster, address, id } => {
+            removal_progress(cluster, address, *id, observed)
+        }
+        Until::Joined { cluster, addresses, leaderless } => {
+            join_progress(cluster, addresses, leaderless.as_deref(), observed)
+        }
+        Until::Expanded { claim, size } => expansion::progress(claim, size, observed),
+        Until::Database { cluster, fact } => progress_from_check(
+            observed_topology(cluster, observed).and_then(|topology| fact.check(topology)),
+        ),
+        Until::MemberRejoined { object, uid, cluster, address, since } => progress_from_check(
+            check_rejoined((object, uid), (cluster, address), since.as_deref(), observed),
+        ),
+    }
+}
+
+/// A rollout is complete when exactly `replicas` pods are ready and none is terminating; the ready count alone ignores
+/// terminating pods. If Kubernetes rolls out updates, all pods must also have the latest revision.
+fn rollout_progress(set: &ObjectKey, replicas: u32, observed: &Observed) -> StepProgress {
+    let Some(live) = observed.objects.get(set) else {
+        return StepProgress::Failed(format!("{set} no longer exists"));
+    };
+    let wanted = i64::from(replicas);
+    let has_wanted = |count: Option<i64>| count.unwrap_or(0) == wanted;
+    let status = live.as_set();
+    let current = live.as_set().observed_generation() >= live.metadata().generation();
+    let updated = !live.has_rolling_update() || has_wanted(status.updated_replicas());
+    let counted =
+        updated && has_wanted(status.created_replicas()) && has_wanted(status.ready_replicas());
+    let is_terminating = observed.pods_of(set).any(|(_, pod)| pod.is_terminating());
+    if current && counted && !is_terminating {
+        return StepProgress::Done;
+    }
+    let updated_pods =
+        observed.pods_of(set).filter(|(_, pod)| pods::is_ready_and_updated(live, pod)).count();
+    pending(updated_pods, replicas as usize, pods::why_not_ready(set, observed))
+}
+
+/// Reports whether enough pods of a StatefulSet have passed their startup probe. The pods need not be ready.
+fn startup_progress(set: &ObjectKey, replicas: u32, observed: &Observed) -> StepProgress {
+    // A sidecar may start only after the database is initialized.
+    let has_started =
+        |pod: &LiveObject| pod.as_pod().main_status().is_some_and(|it| it.has_started());
+    let running =
+        observed.pods_of(set).filter(|(_, pod)| !pod.is_terminating() && has_started(pod)).count();
+    match running >= replicas as usize {
+        true => StepProgress::Done,
+        false => pending(running, replicas as usize, pods::why_not_ready(set, observed)),
+    }
+}
+
+fn controller_sync_progress(set: &ObjectKey, observed: &Observed) -> StepProgress {
+    let Some(live) = observed.objects.get(set) else {
+        return StepProgress::Failed(format!("{set} no longer exists"));
+    };
+    if live.as_set().observed_generation() >= live.metadata().generation() {
+        return StepProgress::Done;
+    }
+    pending(0, 1, vec!["the controller has not observed the change yet".to_owned()])
+}
+
+fn pod_deletion_progress(set: &ObjectKey, observed: &Observed) -> StepProgress {
+    let remaining: Vec<&str> = observed.pods_of(set).map(|(key, _)| key.name.as_str()).collect();
+    match (observed.objects.get(set), remaining.as_slice()) {
+        (None, []) => StepProgress::Done,
+        (_, []) => pending(0, 1, vec![format!("{set} still exists")]),
+        (_, remaining) => {
+            let stuck =
+                observed.pods_of(set).find_map(|(key, pod)| why_not_stopped(key, pod, observed));
+            let stopping = format!("stopping: {}", remaining.join(", "));
+            pending(0, remaining.len(), stuck.into_iter().chain([stopping]).collect())
+        }
+    }
+}
+
+/// The specific reason that a terminating pod has not stopped, if one is known.
+fn why_not_stopped(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Option<String> {
+    let (rank, why) =
+        pods::why_pod_not_ready(key, pod, observed).filter(|_| pod.is_terminating())?;
+    (rank == 0).then_some(why)
+}
+
+fn deletion_progress(object: &ObjectKey, observed: &Observed) -> StepProgress {
+    let Some(live) = observed.objects.get(object) else { return StepProgress::Done };
+    let why = match live.as_volume().phase() {
+        Some(phase) if object.kind == Kind::PersistentVolume => {
+            match (live.as_volume().message(), live.as_volume().csi_driver()) {
+                (Some(message), _) => format!("{object} is {phase}: {message}"),
+                (None, Some(_)) => {
+                    format!("{object} is {phase}: the CSI driver has not deleted it yet")
+                }
+                (None, None) => format!("{object} still exists (phase {phase})"),
+            }
+        }
+        _ if object.kind == Kind::Pod => why_not_stopped(object, live, observed)
+            .unwrap_or_else(|| format!("{object} still exists")),
+        _ => format!("{object} still exists"),
+    };
+    pending(0, 1, vec![why])
+}
+
+fn uid_gone_progress(object: &ObjectKey, uid: &str, observed: &Observed) -> StepProgress {
+    match observed.objects.get(object) {
+        Some(live) if live.uid() == uid => {
+            pending(0, 1, vec![format!("{object} is still being deleted")])
+        }
+        _ => StepProgress::Done,
+    }
+}
+
+/// Checks that a deleted pod was re-created from the new template. Kubernetes uses the old revision while it still counts enough
+/// pods of that revision, and the count may include the pod that was just deleted (`newVersionedStatefulSetPod` in
+/// kube-controller-manager 1.36, without a partition).
+fn recreation_progress(
+    pod: &ObjectKey,
+    uid: &str,
+    set: &ObjectKey,
+    observed: &Observed,
+) -> StepProgress {
+    let (Some(set), Some(live)) = (observed.objects.get(set), observed.objects.get(pod)) else {
+        return pending(0, 1, vec![format!("{pod} does not exist yet")]);
+    };
+    if live.uid() == uid {
+        return pending(0, 1, vec![format!("{pod} is still being deleted")]);
+    }
+    if live.is_ready() || live.is_terminating() || pods::has_latest_revision(set, live) {
+        return StepProgress::Done;
+    }
+    let why = format!("{pod} was re-created from the old template; deleting it again");
+    StepProgress::Repeat { uid: live.uid().to_owned(), why }
+}
+
+fn release_progress(claim: &ObjectKey, volume: &ObjectKey, observed: &Observed) -> StepProgress {
+    let phase = observed.objects.get(volume).map(|live| live.as_volume().phase().unwrap_or("?"));
+    match (observed.objects.contains_key(claim), phase) {
+        (true, _) => pending(0, 2, vec!["the PVC still exists".to_owned()]),
+        (false, None) => StepProgress::Failed(format!(
+            "{volume} was deleted with its PVC, although it was set to be retained"
+        )),
+        (false, Some("Released")) => StepProgress::Done,
+        (false, Some(phase)) => pending(1, 2, vec![format!("{volume} is still {phase}")]),
+    }
+}
+
+/// Checks that the database no longer lists a removed member and is idle. A missing or unparsable response proves nothing.
+fn removal_progress(cluster: &str, address: &str, id: i64, observed: &Observed) -> StepProgress {
+    progress_from_check(observed_topology(cluster, observed).and_then(|topology| {
+        match topology.members.get(address) {
+            Some(member) if member.id == id => Err(format!(
+                "{} is {} and holds {}",
+                host(address),
+                member.status,
+                replica_count(member.regions, terms_for_member(&member.kind))
+            )),
+            _ => topology.busy_reason().map_or(Ok(()), Err),
+        }
+    }))
+}
+
+fn progress_from_check(result: Result<(), String>) -> StepProgress {
+    result.map_or_else(|why| pending(0, 1, vec![why]), |()| StepProgress::Done)
+}
+
+fn observed_topology<'a>(cluster: &str, observed: &'a Observed) -> Result<&'a Topology, String> {
+    match observed.databases.get(cluster) {
+        None | Some(DatabaseView::Absent) => Err("no member is ready to query yet".to_owned()),
+        Some(DatabaseView::Unreachable { why }) => {
+            Err(format!("the database does not respond: {why}"))
+        }
+        Some(DatabaseView::Available(topology)) => Ok(topology),
+    }
+}
+
+/// Checks that a restarted member has rejoined its database. Pod readiness is not enough: a pod is ready before its member has
+/// caught up, and the database briefly reports the status from before the restart.
+fn check_rejoined(
+    (pod, uid): (&ObjectKey, &str),
+    (cluster, address): (&str, &str),
+    since: Option<&str>,
+    observed: &Observed,
+) -> Result<(), String> {
+    match observed.objects.get(pod) {
+        Some(live) if live.uid() == uid => return Err(format!("{} is stopping", pod.name)),
+        Some(live) if live.is_serving() => {}
+        Some(live) => {
+            let why = pods::why_pod_not_ready(pod, live, observed);
+            return Err(why.map_or_else(|| format!("{} is starting", pod.name), |(_, why)| why));
+        }
+        None => return Err(format!("{} does not exist yet", pod.name)),
+    }
+    let topology = observed_topology(cluster, observed)?;
+    let member = topology.running(address)?;
+    if since.is_some() && member.since.as_deref() == since {
+        let name = host(address);
+        return Err(format!("the database has not detected the restart of {name} yet"));
+    }
+    topology.busy_reason().map_or(Ok(()), Err)
+}
+
+/// Returns why members' pods are not ready, most informative first. Used when the database cannot be queried for the cause.
+fn why_unready(addresses: &BTreeSet<String>, observed: &Observed) -> Vec<String> {
+    let names: BTreeSet<&str> = addresses.iter().map(|address| host(address)).collect();
+    let members = observed.of_kind(Kind::Pod).filter(|(key, _)| names.contains(key.name.as_str()));
+    let reasons = members.filter_map(|(key, pod)| {
+        let (rank, why) = pods::why_pod_not_ready(key, pod, observed)?;
+        Some((rank, key.name.as_str(), why))
+    });
+    let mut reasons: Vec<(u8, &str, String)> = reasons.collect();
+    reasons.sort();
+    pods::merge_reasons(reasons.into_iter().map(|(_, name, why)| (name, why)))
+}
+
+fn join_progress<'a>(
+    cluster: &str,
+    addresses: &'a BTreeSet<String>,
+    leaderless: Option<&[String]>,
+    observed: &Observed,
+) -> StepProgress {
+    let topology = match observed_topology(cluster, observed) {
+        Ok(topology) => topology,
+        Err(why) => {
+            let mut reasons = why_unready(addresses, observed);
+            reasons.push(why);
+            return pending(0, addresses.len(), reasons);
+        }
+    };
+    let pods: BTreeMap<&str, (&ObjectKey, &LiveObject)> =
+        observed.of_kind(Kind::Pod).map(|(key, pod)| (key.name.as_str(), (key, pod))).collect();
+    // Clients reach only ready pods, and the database lists a member for a while after its pod is gone.
+    let unready = |name: &str| {
+        let state = match pods.get(name) {
+            None => "not created yet",
+            Some((_, pod)) if pod.is_terminating() => "stopping",
+            Some((_, pod)) if !pod.is_ready() => "starting",
+            Some(_) => return None,
+        };
+        leaderless.map(|_| format!("{name} is {state}"))
+    };
+    let down = addresses.iter().filter_map(|address| {
+        let name = host(address);
+        Some((name, topology.running(address).err().or_else(|| unready(name))?))
+    });
+    let down: Vec<(&str, String)> = down.collect();
+    // The database reports only that a member is unreachable. Its pod may show the cause.
+    let why = |(name, message): (&'a str, String)| {
+        let pod_reason =
+            pods.get(name).and_then(|(key, pod)| pods::why_pod_not_ready(key, pod, observed));
+        let (rank, why) = pod_reason.unwrap_or((u8::MAX, message));
+        (rank, name, why)
+    };
+    let mut missing: Vec<(u8, &str, String)> = down.into_iter().map(why).collect();
+    missing.sort();
+    // While a member is down, its groups may have no leader until it recovers.
+    let all_running = missing.is_empty() && topology.all_running();
+    let before = leaderless.filter(|_| all_running);
+    let leaderless =
+        before.and_then(|before| topology.leaderless.iter().find(|it| !before.contains(it)));
+    let joined_count = addresses.len() - missing.len();
+    let missing = pods::merge_reasons(missing.into_iter().map(|(_, name, why)| (name, why)));
+    let why: Vec<String> = missing.into_iter().chain(leaderless.cloned()).collect();
+    match why.is_empty() {
+        true => StepProgress::Done,
+        false => pending(joined_count, addresses.len(), why),
+    }
+}

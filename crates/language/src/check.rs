@@ -1,0 +1,81 @@
+//! Checks that involve several stack values, such as generated object names, volumes per pool, and replicas per cluster.
+//!
+//! A check uses only values that were read without errors, so that no problem is reported twice.
+
+mod backups;
+mod separate_volumes;
+mod exposure;
+pub mod known_settings;
+pub mod members;
+mod inherited;
+mod metrics;
+mod modules;
+mod moved;
+mod moved_modules;
+mod names;
+mod pod_patch;
+mod passwords;
+mod settings;
+mod tls;
+mod unattended;
+mod users;
+mod volumes;
+
+use db_engine::cluster::EngineKind;
+use db_engine::drivers::driver;
+use db_engine::engine::CountKind;
+use tsinfra_model::stack::Stack;
+
+use crate::findings::ErrorLog;
+
+/// Runs all checks. If a cluster's engine is unknown, reports only the errors that occur with every engine.
+pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+    let engine = |cluster: &String| ["cluster", cluster, "engine"].map(str::to_owned);
+    let names = stack.clusters.keys();
+    let unknown: Vec<&String> = names.filter(|it| findings.is_invalid_at(&engine(it))).collect();
+    if unknown.is_empty() {
+        return check_all(stack, findings);
+    }
+    let check_as = |chosen: Option<EngineKind>| {
+        let (mut stack, mut check_as) = (stack.clone(), findings.without_errors());
+        for name in &unknown {
+            check_as.mark_valid(&engine(name));
+            if let Some(cluster) = stack.clusters.get_mut(*name) {
+                cluster.engine = chosen.unwrap_or(cluster.engine);
+                // The cluster was read with the defaults of all engines, so reset those that do not apply.
+                let has_count = |it| driver(cluster.engine).info().engine_count(it).is_some();
+                if !has_count(CountKind::SchemaReplicas) {
+                    cluster.schema_replication = 1;
+                }
+                if !has_count(CountKind::DataReplicas) {
+                    cluster.data_replication = 1;
+                }
+            }
+        }
+        check_all(&stack, &mut check_as);
+        check_as.into_errors()
+    };
+    // Use the wording of the engine that the user most likely meant.
+    let closest = check_as(None);
+    findings.add_common(closest, &EngineKind::ALL.map(|engine| check_as(Some(engine))));
+}
+
+fn check_all(stack: &Stack, findings: &mut ErrorLog) {
+    names::check(stack, findings);
+    inherited::check(stack, findings);
+    volumes::check(stack, findings);
+    separate_volumes::check(stack, findings);
+    members::check(stack, findings);
+    settings::check(stack, findings);
+    tls::check(stack, findings);
+    users::check(stack, findings);
+    pod_patch::check(stack, findings);
+    exposure::check(stack, findings);
+    metrics::check(stack, findings);
+    passwords::check(stack, findings);
+    backups::check(stack, findings);
+    unattended::check(stack, findings);
+    modules::check(stack, findings);
+    moved::check(stack, findings);
+    moved_modules::check(stack, findings);
+}

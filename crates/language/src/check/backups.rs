@@ -1,0 +1,103 @@
+//! Checks that each backup and each `restore` key concerns a cluster whose engine supports backups.
+
+use db_engine::drivers::driver;
+use tsinfra_model::stack::nearest::nearest;
+use tsinfra_model::stack::{Cluster, Stack, Tier, TierKind, is_within};
+
+use crate::diagnostics::{StackError, quoted};
+use crate::findings::ErrorLog;
+use crate::names;
+
+pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+    for backup in stack.backups.values() {
+        let path = |key| ["backup", backup.name.as_str(), key];
+        if let Err(why) = names::dns_label(&backup.name) {
+            let error =
+                StackError::new(format!("invalid backup name {}: {why}", quoted(&backup.name)));
+            let error = error.label(findings.key_span(&path("")[..2]), "invalid name");
+            findings.report(error.help(names::DNS_LABEL_HELP));
+        }
+        let is_allowed = |it: &&String| {
+            stack.paths.is_empty() || stack.paths.iter().any(|outer| is_within(outer, it))
+        };
+        if backup.drill_path.as_ref().is_some_and(|it| !is_allowed(&it))
+            && findings.is_valid(&["stack", "paths"])
+        {
+            let error = StackError::new("`drill_path` is outside the stack's `paths`");
+            let error = error.label(findings.value_span(&path("drill_path")), "not allowed");
+            findings.report_conflict(
+                error.help("choose a directory inside `paths`, or add the directory to `paths`"),
+            );
+        }
+        if let Some(volume) = backup.drill_path.as_ref().and_then(|it| volume_around(stack, it)) {
+            let error =
+                StackError::new(format!("`drill_path` is inside the volume {}", quoted(&volume)));
+            let error =
+                error.label(findings.value_span(&path("drill_path")), "holds a member's data");
+            findings.report_conflict(error.help("choose a directory that no storage tier uses"));
+        }
+        if !findings.is_valid(&path("cluster")) || !findings.is_reachable(&["cluster"]) {
+            continue;
+        }
+        let Some(cluster) = stack.clusters.get(&backup.cluster) else {
+            let help = match nearest(&backup.cluster, stack.clusters.keys().map(String::as_str)) {
+                Some(near) => format!("did you mean `{near}`?"),
+                None => "name a cluster of this stack, or remove the backup. Removing it keeps the repository".to_owned(),
+            };
+            let error =
+                StackError::new(format!("the stack has no cluster {}", quoted(&backup.cluster)));
+            findings.report_conflict(
+                error.label(findings.value_span(&path("cluster")), "unknown cluster").help(help),
+            );
+            continue;
+        };
+        check_cluster(cluster, &path("cluster"), findings);
+    }
+    for cluster in stack.clusters.values().filter(|it| it.restore.is_some()) {
+        let path = ["cluster", &cluster.name, "restore"];
+        check_cluster(cluster, &path, findings);
+        let made_by = cluster.restore.as_ref().and_then(|it| it.made_by.as_ref());
+        let source = made_by.and_then(|it| stack.clusters.get(&stack.backups.get(&it.1)?.cluster));
+        let has_engine = |it: &Cluster| findings.is_valid(&["cluster", &it.name, "engine"]);
+        if let Some(source) =
+            source.filter(|it| it.engine != cluster.engine && has_engine(it) && has_engine(cluster))
+        {
+            let (from, to) = (source.engine.title(), cluster.engine.title());
+            let error = StackError::new(format!("{to} cannot restore a backup of {from}"));
+            let error = error.label(findings.value_span(&path), "a different engine");
+            findings.report_conflict(
+                error.help("use the engine of the cluster that the backup is from"),
+            );
+        }
+    }
+}
+
+/// Returns the directory of a local volume that contains `path`.
+fn volume_around(stack: &Stack, path: &str) -> Option<String> {
+    let directories = |tier: &Tier| match &tier.kind {
+        TierKind::Local(volumes) => volumes.iter().map(|it| it.path.clone()).collect(),
+        TierKind::LocalOnNodes { path, per_node, .. } => {
+            (0..*per_node).map(|index| path.replace("{index}", &index.to_string())).collect()
+        }
+        TierKind::Csi { .. } | TierKind::CsiClass { .. } => Vec::new(),
+    };
+    stack.storage.values().flat_map(directories).find(|it| is_within(it, path))
+}
+
+fn check_cluster(cluster: &Cluster, path: &[&str], findings: &mut ErrorLog) {
+    let (message, help) = if driver(cluster.engine).info().backups.is_none() {
+        (
+            format!("tsinfra cannot back up or restore {}", cluster.engine.title()),
+            "use the database's own tools",
+        )
+    } else if cluster.url.is_some() {
+        let message =
+            "backups and restores address individual members, which `connect.url` prevents";
+        (message.to_owned(), "remove `connect` from the cluster")
+    } else {
+        return;
+    };
+    findings.report_conflict(
+        StackError::new(message).label(findings.key_span(path), "not supported").help(help),
+    );
+}

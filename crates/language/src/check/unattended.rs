@@ -1,0 +1,125 @@
+//! Checks that `[unattended]` allows the work that other tables request, so that no schedule is silently ignored.
+
+use db_engine::cluster::VolumeContent;
+use tsinfra_model::stack::unattended::Repair;
+use tsinfra_model::stack::{Stack, Storage, TierKind};
+
+use crate::diagnostics::StackError;
+use crate::findings::ErrorLog;
+
+/// The longest stack name. A CronJob's name has at most 52 characters, and starts with `tsinfra-`.
+const STACK_NAME_MAX: usize = 44;
+
+/// The largest stack that a CronJob stores, in bytes of JSON. Compressed, it must fit in 256 KiB of annotations.
+const STORED_BYTES_MAX: usize = 1024 * 1024;
+
+pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+    for backup in stack.backups.values() {
+        let path = |key| ["backup", backup.name.as_str(), key];
+        if backup.schedule.is_some() {
+            require(stack, Repair::Backup, &path("schedule"), findings);
+        }
+        if backup.drill.is_none() {
+            continue;
+        }
+        require(stack, Repair::Drill, &path("drill"), findings);
+        let pools =
+            stack.clusters.get(&backup.cluster).into_iter().flat_map(|it| it.pools.values());
+        let is_local = pools
+            .flat_map(|it| it.tiers())
+            .any(|it| stack.storage.get(&it).is_some_and(|it| it.is_local()));
+        if is_local
+            && !findings.is_set(&path("drill_path"))
+            && findings.is_reachable(&path("drill_path"))
+        {
+            let help = "set `drill_path` to a directory on the nodes";
+            report(
+                &path("drill"),
+                "a drill needs directories for its copy of the local volumes",
+                help,
+                findings,
+            );
+        }
+    }
+    for cluster in stack.clusters.values() {
+        for pool in cluster.pools.values() {
+            for (content, storage) in pool.storage().filter(|(_, it)| it.max_size.is_some()) {
+                let mut path = vec!["cluster", &cluster.name, "pool", &pool.name, "storage"];
+                path.extend((content != VolumeContent::Data).then(|| content.as_str()));
+                path.push("max_size");
+                require(stack, Repair::ExpandVolumes, &path, findings);
+                check_ceiling(stack, storage, &path, findings);
+            }
+        }
+    }
+    if stack.unattended.is_none() {
+        return;
+    }
+    if stack.name.len() > STACK_NAME_MAX {
+        let message = format!(
+            "the stack's name is too long for a CronJob (the limit is {STACK_NAME_MAX} characters)"
+        );
+        report(&["unattended"], &message, "use a shorter name, or remove `[unattended]`", findings);
+    }
+    let bytes = stack.to_stored().len();
+    if bytes > STORED_BYTES_MAX {
+        let message = format!(
+            "the expanded stack is too large for a CronJob: {bytes} bytes (the limit is {STORED_BYTES_MAX})"
+        );
+        report(&["unattended"], &message, "split the stack into several stacks", findings);
+    }
+}
+
+fn report(path: &[&str], message: &str, help: &str, findings: &mut ErrorLog) {
+    findings.report_conflict(
+        StackError::new(message).label(findings.key_span(path), "cannot take effect").help(help),
+    );
+}
+
+/// Reports the key at `path` unless unattended runs may do `repair`.
+fn require(stack: &Stack, repair: Repair, path: &[&str], findings: &mut ErrorLog) {
+    let key = path.last().copied().unwrap_or_default();
+    match &stack.unattended {
+        None if findings.is_reachable(&["unattended"]) => {
+            let help =
+                format!("add an `[unattended]` table with `image` and `allow = [\"{repair}\"]`");
+            report(path, &format!("`{key}` requires `[unattended]`"), &help, findings);
+        }
+        Some(it) if !it.allow.contains(&repair) && findings.is_valid(&["unattended", "allow"]) => {
+            let help = format!("add `\"{repair}\"` to `allow`, or remove `{key}`");
+            report(
+                path,
+                &format!("`{key}` requires `{repair}` in `unattended.allow`"),
+                &help,
+                findings,
+            );
+        }
+        None | Some(_) => {}
+    }
+}
+
+fn check_ceiling(stack: &Stack, storage: &Storage, path: &[&str], findings: &mut ErrorLog) {
+    if storage.max_size < Some(storage.size) {
+        report(
+            path,
+            "`max_size` is smaller than `size`",
+            "increase `max_size`, or remove it",
+            findings,
+        );
+    }
+    let help = match stack.storage.get(&storage.tier).map(|tier| &tier.kind) {
+        Some(TierKind::Local(_) | TierKind::LocalOnNodes { .. }) => {
+            "remove `max_size`, because a local volume has a fixed size"
+        }
+        Some(TierKind::Csi { expandable: false, .. }) => {
+            "set `expandable = true` in the tier, or remove `max_size`"
+        }
+        _ => return,
+    };
+    report(
+        path,
+        &format!("the volumes of tier `{}` cannot be expanded", storage.tier),
+        help,
+        findings,
+    );
+}

@@ -1,0 +1,221 @@
+//! The keys of `[cluster.NAME]` and its nested tables.
+
+pub(crate) mod network;
+
+use db_engine::cluster::{ClientProtocol, Durability, EngineKind};
+use tsinfra_model::stack::Spread;
+
+use super::{Key, ValueType, engine, pod, pool};
+
+pub(super) const CLUSTER: Key = Key::new(
+    "cluster",
+    ValueType::Named("NAME", cluster),
+    "Declares a database cluster, which consists of one or more pools of members. A member is \
+     one database pod and its volumes.",
+);
+
+pub(crate) fn cluster() -> Vec<Key> {
+    let engine_tables = EngineKind::ALL.map(engine::table);
+    COMMON_KEYS
+        .into_iter()
+        .chain([super::tls::TLS])
+        .chain([pod::TIMEZONE])
+        .chain(engine_tables)
+        .chain([engine::DATABASES])
+        .chain(NESTED_TABLES)
+        .chain(network::TABLES)
+        .chain([super::backup::RESTORE, super::inherited::CLUSTER_TABLE])
+        .collect()
+}
+
+const COMMON_KEYS: [Key; 10] = [
+    Key::new(
+        "engine",
+        ValueType::Keyword(engine::engine_names),
+        "The database engine that the cluster runs: Apache IoTDB, TDengine or KaiwuDB.",
+    )
+    .required()
+    .example("\"iotdb\""),
+    Key::new(
+        "version",
+        ValueType::Text,
+        "The database version, which selects the image. Omit the suffix of the image tag: use \
+         `2.0.5`, not `2.0.5-standalone`. To upgrade, increase the version and apply.",
+    )
+    .required()
+    .example("\"2.0.5\""),
+    Key::new(
+        "protect",
+        ValueType::Bool,
+        "Enables deletion protection. If `true`, destroying the cluster requires `--consent \
+         cluster.NAME`. To remove the protection, set `protect = false` and apply. Omitting the \
+         key or relying on an input's default does not remove it.",
+    )
+    .default("`false` for a new cluster; an existing cluster keeps its protection")
+    .example("true"),
+    Key::new(
+        "durability",
+        ValueType::Keyword(|| Durability::ALL.map(Durability::as_str).into()),
+        "Controls when IoTDB or TDengine acknowledges a write. `sync` waits until the \
+         write-ahead log is on disk. `async` is faster but risks data loss: a power failure or a \
+         killed process can lose acknowledged rows.",
+    )
+    .default("`sync` for a new cluster; an existing cluster keeps its mode")
+    .example("\"sync\""),
+    Key::new(
+        "spread",
+        ValueType::Keyword(|| Spread::ALL.map(Spread::as_str).into()),
+        "Requires the members of each pool to run in separate failure domains. `zone` places them \
+         evenly across the zones of the Kubernetes nodes. `node` allows one member of a pool per \
+         Kubernetes node. Changing the key restarts all members.",
+    )
+    .default("members are spread across nodes, and preferably across zones")
+    .example("\"zone\""),
+    Key::new(
+        "image",
+        ValueType::Table(|| IMAGE.into()),
+        "Overrides the container image, for example to pull it from a private registry.",
+    )
+    .default("the vendor's image for `version`")
+    .example("{ repository = \"registry.plant.local/iotdb\" }"),
+    Key::new(
+        "pod",
+        ValueType::Table(|| pod::POD.into()),
+        "Sets scheduling options, metadata and the user for all pods of the cluster.",
+    )
+    .example("{ priority_class = \"databases\" }"),
+    Key::new(
+        "credentials",
+        ValueType::Table(|| CREDENTIALS.into()),
+        "Names the Secret with the credentials that tsinfra uses to log in to the database. \
+         tsinfra sets the password of `root` from this Secret. KaiwuDB does not accept this key, because tsinfra logs in to KaiwuDB with a client \
+         certificate.",
+    )
+    .default("the vendor's default user")
+    .example("{ secret = \"history-root\" }"),
+    Key::new(
+        "connect",
+        ValueType::Table(|| CONNECT.into()),
+        "Makes tsinfra connect to the database at a URL instead of through port forwarding. Use `connect` if the \
+         database is directly reachable, or if you lack the permission to forward ports.",
+    )
+    .default("port forwarding to a pod")
+    .example("{ url = \"https://gate.plant.local/history\" }"),
+    Key::new(
+        "migration_speed",
+        ValueType::Bytes,
+        "Limits the rate at which each DataNode sends data during region migration, in bytes per \
+         second.",
+    )
+    .only_for(EngineKind::Iotdb)
+    .default("IoTDB's `region_migration_speed_limit_bytes_per_second` setting")
+    .example("\"16Mi\""),
+];
+
+/// The `pool` and `expose` tables of a cluster, kept separate so that they are listed after the engine-specific tables.
+const NESTED_TABLES: [Key; 2] = [
+    Key::new(
+        "pool",
+        ValueType::Named("POOL", || pool::POOL.into()),
+        "Declares a pool: a group of identically configured members (database pods) that runs as \
+         one StatefulSet.",
+    ),
+    Key::new(
+        "expose",
+        ValueType::Table(|| EXPOSE.into()),
+        "Exposes the cluster to clients outside Kubernetes through a NodePort or LoadBalancer \
+         Service.",
+    )
+    .default("not exposed outside Kubernetes")
+    .example("{ kind = \"node-port\" }"),
+];
+
+pub(crate) const IMAGE: [Key; 4] = [
+    Key::new(
+        "repository",
+        ValueType::Text,
+        "The image repository, including the registry and without the tag.",
+    )
+    .example("\"registry.plant.local/iotdb\""),
+    Key::new(
+        "tag",
+        ValueType::Text,
+        "The image tag, optionally followed by an `@sha256:` digest. If the tag names a \
+         different release than `version`, the plan warns and runs its version checks against the \
+         tag.",
+    )
+    .example("\"2.0.5-standalone\""),
+    Key::new(
+        "pull_policy",
+        ValueType::Keyword(|| vec!["Always", "IfNotPresent", "Never"]),
+        "The `imagePullPolicy` of the database containers.",
+    )
+    .default("the Kubernetes default")
+    .example("\"IfNotPresent\""),
+    Key::new(
+        "pull_secrets",
+        ValueType::List(&ValueType::Text),
+        "The names of the Secrets that hold the registry credentials (`imagePullSecrets`).",
+    )
+    .example("[\"registry-login\"]"),
+];
+
+pub(crate) const CREDENTIALS: [Key; 2] = [Key::new(
+    "secret",
+    ValueType::Text,
+    "The name of a Secret with the keys `user` and `password`. The credentials themselves never \
+     appear in the stack.",
+)
+.required()
+.example("\"history-root\""),
+Key::new(
+    "generate",
+    ValueType::Bool,
+    "If `true`, tsinfra creates the Secret with a random password, unless the Secret exists. tsinfra never changes the \
+     Secret, and deletes it only together with the cluster's data.",
+)
+.default("`false`")
+.example("true")];
+
+pub(crate) const CONNECT: [Key; 1] = [Key::new(
+    "url",
+    ValueType::Text,
+    "The URL at which tsinfra connects to the database. For IoTDB and TDengine, this is the REST \
+     endpoint.",
+)
+.required()
+.example("\"http://power.plant.local:6041\"")];
+
+pub(crate) const EXPOSE: [Key; 4] = [
+    Key::new(
+        "kind",
+        ValueType::Keyword(|| vec!["cluster-ip", "node-port", "load-balancer"]),
+        "The type of the client Service. `cluster-ip` is reachable only inside Kubernetes, \
+         `node-port` opens a port on every Kubernetes node, and `load-balancer` requests a load \
+         balancer from the platform.",
+    )
+    .required()
+    .example("\"node-port\""),
+    Key::new(
+        "ports",
+        ValueType::List(&ValueType::Keyword(|| ClientProtocol::ALL.map(ClientProtocol::as_str).into())),
+        "The protocols that the client Service offers. IoTDB has `native`, `rest` and `mqtt`, TDengine has `rest` and \
+         `native`, and KaiwuDB has `native` and `ui`. Adding or removing `mqtt` restarts the DataNodes.",
+    )
+    .default("`native` for IoTDB; all protocols for TDengine and KaiwuDB")
+    .example("[\"native\"]"),
+    Key::new(
+        "port",
+        ValueType::Number(1, 65_535),
+        "The port to open on every Kubernetes node for the first protocol. Requires `kind = \"node-port\"`. The API \
+         server accepts 30000 to 32767 by default.",
+    )
+    .default("assigned by Kubernetes")
+    .example("32668"),
+    Key::new(
+        "annotations",
+        ValueType::Pairs,
+        "Annotations to set on the Service, for example to configure a cloud load balancer.",
+    )
+    .example("{ \"service.beta.kubernetes.io/aws-load-balancer-scheme\" = \"internal\" }"),
+];

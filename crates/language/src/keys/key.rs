@@ -1,0 +1,104 @@
+//! The definition of a configuration key and its value type.
+
+use db_engine::cluster::EngineKind;
+
+use super::engine;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Key {
+    pub name: &'static str,
+    pub value_type: ValueType,
+    /// The description, in full sentences with code in backticks.
+    pub description: &'static str,
+    pub is_required: bool,
+    /// A description of the default, or empty if there is none.
+    pub default: &'static str,
+    /// An example value, in TOML.
+    pub example: &'static str,
+    /// The only engine that supports the key, or `None` for all engines.
+    pub engine: Option<EngineKind>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum ValueType {
+    Text,
+    Bool,
+    /// An integer in this inclusive range.
+    Number(i64, i64),
+    /// An odd integer in this inclusive range.
+    OddNumber(i64, i64),
+    /// Either an integer from 0 to the given maximum, or the given keyword.
+    NumberOr(i64, &'static str),
+    /// A size in bytes, such as `200Gi`.
+    Bytes,
+    /// A number of CPUs, such as `4` or `500m`.
+    Cpus,
+    /// A duration, such as `15m`.
+    Duration,
+    /// A number of days, such as `90d`.
+    Days,
+    Keyword(fn() -> Vec<&'static str>),
+    List(&'static ValueType),
+    /// A table of scalars with arbitrary keys.
+    Pairs,
+    Table(fn() -> Vec<Key>),
+    EngineTable(EngineKind),
+    /// A map from user-chosen names to tables with the given keys. The string stands for the name in the manual, such as `POOL`.
+    Named(&'static str, fn() -> Vec<Key>),
+    /// An array of tables with these keys, written as `[[NAME]]`.
+    Tables(fn() -> Vec<Key>),
+    Any,
+}
+
+impl Key {
+    /// Creates an optional key.
+    pub(crate) const fn new(
+        name: &'static str,
+        value_type: ValueType,
+        description: &'static str,
+    ) -> Self {
+        Self {
+            name,
+            value_type,
+            description,
+            is_required: false,
+            default: "",
+            example: "",
+            engine: None,
+        }
+    }
+
+    pub(crate) const fn required(mut self) -> Self {
+        self.is_required = true;
+        self
+    }
+
+    pub(crate) const fn default(mut self, default: &'static str) -> Self {
+        self.default = default;
+        self
+    }
+
+    pub(crate) const fn example(mut self, example: &'static str) -> Self {
+        self.example = example;
+        self
+    }
+
+    /// Documents the key as specific to one engine, in the manual and the schema. `stack/check` rejects it for other
+    /// engines.
+    pub(crate) const fn only_for(mut self, engine: EngineKind) -> Self {
+        self.engine = Some(engine);
+        self
+    }
+}
+
+impl ValueType {
+    /// Returns the keys allowed in a value of this type, or `None` if the value is not a table or a collection of tables.
+    pub fn keys(self) -> Option<Vec<Key>> {
+        match self {
+            Self::Table(keys) | Self::Named(_, keys) | Self::Tables(keys) => Some(keys()),
+            Self::EngineTable(engine) => Some(engine::keys(engine)),
+            Self::List(value_type) => value_type.keys(),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The requests through which a backup, a restore or a comparison of replicas accesses a database, and the pods of Jobs.
+
+use db_engine::backup::{
+    Backups, DatabaseDefinition, Definition, Definitions, ExportUnit, Fingerprint, Instruction,
+    TimeRange,
+};
+use db_engine::engine::CommandOutput;
+use db_engine::statement::{Answer, Statement};
+
+use super::worker::WorkerCommand;
+use crate::k8s::object::ObjectKey;
+use crate::observed::DatabaseScope;
+
+/// A request that may take hours. Dropping its future abandons it.
+#[derive(Clone, Copy, Debug)]
+pub enum DataRequest<'a> {
+    /// Sends one statement to any member.
+    Query(&'a DatabaseScope, &'a Statement),
+    /// Runs a read-only command in the pod with this name. The response is a [`DataResponse::Query`].
+    Command(&'a DatabaseScope, &'a str, &'a Statement),
+    Definitions(&'a DatabaseScope),
+    TimeBounds(&'a DatabaseScope, &'a DatabaseDefinition),
+    Fingerprint(&'a DatabaseScope, &'a DatabaseDefinition, TimeRange),
+    /// Runs an operation on one member.
+    Operate(&'a DatabaseScope, &'a MemberHandle, DataOperation<'a>),
+    /// Runs a command in the pod of a backup Job.
+    Worker(&'a ObjectKey, &'a WorkerCommand),
+}
+
+/// The response to the [`DataRequest`] of the same name.
+#[derive(Clone, Debug, PartialEq)]
+pub enum DataResponse {
+    Query(Answer),
+    Definitions(Definitions),
+    TimeBounds(Option<TimeRange>),
+    Fingerprint(Fingerprint),
+    Operate,
+    /// The command has ended, with any exit code.
+    Worker(CommandOutput),
+}
+
+/// A running member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberHandle {
+    pub pod: ObjectKey,
+    pub container: String,
+    /// The member's ID in the database.
+    pub id: i64,
+    /// The version that the database reports.
+    pub version: String,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum DataOperation<'a> {
+    /// Prepares the whole cluster for the exports.
+    BeforeExport,
+    /// Writes the member's units to its staging directory.
+    Export(&'a [ExportUnit], &'a Definitions),
+    /// Loads a unit from the member's staging directory into a database.
+    Import(&'a ExportUnit, &'a DatabaseDefinition),
+    /// Creates objects of the named database, or global objects if the name is empty.
+    Define {
+        database: &'a str,
+        definitions: &'a [&'a Definition],
+    },
+    DropExtras {
+        wanted: &'a DatabaseDefinition,
+        found: &'a DatabaseDefinition,
+    },
+    DeleteRows(&'a DatabaseDefinition, TimeRange),
+    /// Deletes the files in the member's staging directory. A Job does this itself, unless it is killed.
+    Clean,
+}
+
+impl DataOperation<'_> {
+    /// Returns what the member must run. `password` is the random password of the users that the operation creates.
+    pub fn instructions(
+        self,
+        engine: &dyn Backups,
+        member_id: i64,
+        password: &str,
+    ) -> Vec<Instruction> {
+        let statements = match self {
+            Self::Export(units, definitions) => {
+                return engine.export(member_id, units, definitions);
+            }
+            Self::Import(unit, target) => return engine.import(member_id, unit, target),
+            Self::Clean => {
+                return vec![Instruction::Script { text: "rm -rf files", arguments: Vec::new() }];
+            }
+            Self::BeforeExport => engine.before_export(),
+            Self::Define { database, definitions } => {
+                let database = engine.quote_database(database);
+                definitions.iter().map(|it| it.statement(&database, password)).collect()
+            }
+            Self::DropExtras { wanted, found } => engine.drop_extras(wanted, found),
+            Self::DeleteRows(database, range) => engine.delete_rows(database, range),
+        };
+        statements.into_iter().map(Instruction::Sql).collect()
+    }
+}

@@ -1,0 +1,60 @@
+//! Small JSON documents that tsinfra keeps in ConfigMaps beside the stack's state. Kubernetes deletes them with the state.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::Inventory;
+use crate::k8s::object::{Kind, ObjectKey};
+use crate::sealed::{
+    Format, SealError, {self},
+};
+
+/// The format version of the history and of the control record, which follows the same rules as that of the state.
+pub const RECORD_FORMAT: Format = Format { major: 1, minor: 0 };
+
+pub trait ClusterRecord: Default + Serialize + DeserializeOwned {
+    /// The last part of the ConfigMap's name.
+    const NAME: &'static str;
+
+    fn key(namespace: &str, stack: &str) -> ObjectKey {
+        let state = Inventory::key(namespace, stack).name;
+        ObjectKey::namespaced(Kind::ConfigMap, namespace, format!("{state}.{}", Self::NAME))
+    }
+
+    /// Parses the record. A missing ConfigMap is an empty record, but an unreadable one is an error.
+    fn from_config_map(config_map: Option<&Value>) -> Result<Self, String> {
+        let Some(config_map) = config_map else { return Ok(Self::default()) };
+        let text = config_map["data"][format!("{}.json", Self::NAME)].as_str().unwrap_or_default();
+        let name = config_map["metadata"]["name"].as_str().unwrap_or_default();
+        let corrupt = |why: &str| {
+            format!("ConfigMap `{name}` is corrupt: {why}. Delete the ConfigMap to start a new one")
+        };
+        let opened = sealed::open(text.as_bytes(), RECORD_FORMAT).map_err(|error| match error {
+            SealError::UnsupportedFormat(format) => {
+                format!("ConfigMap `{name}` has format {format}. Use a newer tsinfra")
+            }
+            SealError::InvalidJson(why) => corrupt(&why),
+            SealError::Unversioned | SealError::DigestMismatch => corrupt("it was edited"),
+        })?;
+        serde_json::from_value(opened.value).map_err(|error| corrupt(&error.to_string()))
+    }
+
+    /// Returns the record's ConfigMap, which the ConfigMap `state` owns.
+    fn to_config_map(&self, key: &ObjectKey, state: &Value) -> Value {
+        let mut content = json!(self);
+        content["format"] = json!(RECORD_FORMAT);
+        json!({
+            "apiVersion": Kind::ConfigMap.api_version(),
+            "kind": Kind::ConfigMap.as_str(),
+            "metadata": { "name": key.name, "namespace": key.namespace, "ownerReferences": [owner_reference(state)] },
+            "data": { format!("{}.json", Self::NAME): sealed::seal(content).to_string() },
+        })
+    }
+}
+
+/// Returns a reference to the ConfigMap that holds a stack's state.
+pub fn owner_reference(state: &Value) -> Value {
+    let metadata = &state["metadata"];
+    json!({ "apiVersion": "v1", "kind": "ConfigMap", "name": metadata["name"], "uid": metadata["uid"] })
+}

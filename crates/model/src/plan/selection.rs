@@ -1,0 +1,560 @@
+//! Partial plans. `--target` keeps the selected steps and their dependencies, and `--exclude` drops the selected steps
+//! and their dependents. The remaining steps keep their order.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use super::graph::StepGraph;
+use super::rule::Rule;
+use super::step::{Action, Step, StepId, Until};
+use super::{Change, ChangeOperation, Plan, Refusal};
+use crate::k8s::object::{Kind, ObjectKey};
+use crate::names::{
+    NameIndex, {self},
+};
+use crate::stack::addresses::{ResourceAddress, module_address};
+use crate::stack::nearest::nearest;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Address {
+    /// A whole cluster, the objects of one pool, or a tier's StorageClass and volumes.
+    ObjectOwner(ResourceAddress),
+    /// Everything that a module declares, such as `module.site-b`. The name is prefixed with those of the enclosing
+    /// modules.
+    Module(String),
+    /// One object, written as in plans.
+    Object(ObjectKey),
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ObjectOwner(part) => part.fmt(f),
+            Self::Module(name) => f.write_str(&module_address(name)),
+            Self::Object(key) => key.fmt(f),
+        }
+    }
+}
+
+impl FromStr for Address {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if let Ok(part) = text.parse() {
+            return Ok(Self::ObjectOwner(part));
+        }
+        if let Some(names) = module(text) {
+            return Ok(Self::Module(names));
+        }
+        text.parse().map(Self::Object).map_err(|_| {
+            "not a valid address.\n\
+             Use cluster.NAME, cluster.NAME.pool.POOL, storage.TIER, module.NAME,\n\
+             or an object such as Service/tsdb/history"
+                .to_owned()
+        })
+    }
+}
+
+/// Parses `module.A.module.B` into `A.B`.
+fn module(text: &str) -> Option<String> {
+    let names = text.strip_prefix("module.")?.split(".module.");
+    let names: Vec<&str> = names.collect();
+    let is_name = |name: &&str| !name.is_empty() && !name.contains('.');
+    names.iter().all(is_name).then(|| names.join("."))
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ObjectOwner {
+    pub cluster: Option<String>,
+    pub pool: Option<String>,
+    pub tier: Option<String>,
+}
+
+/// The cluster, pool and tier of every object that a plan may affect.
+pub type ObjectOwners = BTreeMap<ObjectKey, ObjectOwner>;
+
+impl Address {
+    /// Returns whether the address matches the object `key`. `part` is that object's cluster, pool and tier.
+    pub fn matches(&self, key: &ObjectKey, part: &ObjectOwner) -> bool {
+        match self {
+            Self::ObjectOwner(ResourceAddress::Cluster(cluster)) => {
+                part.cluster.as_ref() == Some(cluster)
+            }
+            Self::ObjectOwner(ResourceAddress::Pool(cluster, pool)) => {
+                part.cluster.as_ref() == Some(cluster) && part.pool.as_ref() == Some(pool)
+            }
+            Self::ObjectOwner(ResourceAddress::Tier(tier)) => {
+                matches!(key.kind, Kind::StorageClass | Kind::PersistentVolume)
+                    && part.tier.as_ref() == Some(tier)
+            }
+            Self::Module(module) => {
+                part.cluster.iter().chain(&part.tier).any(|name| is_in_module(name, module))
+            }
+            Self::Object(object) => object == key,
+        }
+    }
+
+    /// Returns whether this address matches everything that `other` matches.
+    fn covers(&self, other: &Self, parts: &ObjectOwners) -> bool {
+        match (self, other) {
+            _ if self == other => true,
+            (
+                Self::ObjectOwner(ResourceAddress::Cluster(cluster)),
+                Self::ObjectOwner(ResourceAddress::Pool(of, _)),
+            ) => cluster == of,
+            (
+                Self::Module(module),
+                Self::ObjectOwner(
+                    ResourceAddress::Cluster(name)
+                    | ResourceAddress::Pool(name, _)
+                    | ResourceAddress::Tier(name),
+                )
+                | Self::Module(name),
+            ) => is_in_module(name, module),
+            (_, Self::Object(key)) => parts.get(key).is_some_and(|part| self.matches(key, part)),
+            _ => false,
+        }
+    }
+}
+
+fn is_in_module(name: &str, module: &str) -> bool {
+    name.strip_prefix(module).is_some_and(|rest| rest.starts_with('.'))
+}
+
+/// The IDs of region groups, by cluster.
+pub type MovedGroups = BTreeMap<String, BTreeSet<i64>>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Selection {
+    /// The addresses to include. An empty list includes everything.
+    pub targets: Vec<Address>,
+    pub excludes: Vec<Address>,
+    /// The region groups that earlier plans of the same apply have moved. Rebalancing leaves them where they are.
+    pub moved: MovedGroups,
+}
+
+/// The `--target` and `--exclude` addresses of a partial plan, and how many steps and refusals the plan omits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlanSelection {
+    pub target: Vec<String>,
+    pub exclude: Vec<String>,
+    pub steps_left_out: usize,
+    /// The number of refusals that concern only omitted objects.
+    pub refusals_left_out: usize,
+}
+
+impl PlanSelection {
+    /// True if `--target` and `--exclude` removed no step and no refusal from the full plan.
+    pub fn is_complete(&self) -> bool {
+        self.steps_left_out == 0 && self.refusals_left_out == 0
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{flag} {address} matches no declared or existing part of the stack; {}", format_suggestions(.near))]
+pub struct UnknownAddress {
+    /// The flag that the address was passed to, such as `--target`.
+    pub flag: &'static str,
+    pub address: String,
+    pub near: Vec<String>,
+}
+
+/// The error for destroying a pool or a member's data without the rest of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{flag} {part} selects part of {cluster}, but a cluster can only be destroyed as a whole. {instead}. To destroy \
+     the whole cluster, select {cluster}"
+)]
+pub struct PartialDestroyError {
+    pub flag: &'static str,
+    /// The address of the pool, PVC or volume.
+    pub part: String,
+    pub cluster: String,
+    /// The text that explains why only a whole cluster can be destroyed, and what to do instead.
+    pub instead: String,
+}
+
+impl PartialDestroyError {
+    fn new(flag: &'static str, part: &Address, cluster: &str, instead: String) -> Self {
+        let cluster = ResourceAddress::cluster(cluster).to_string();
+        Self { flag, part: part.to_string(), cluster, instead }
+    }
+}
+
+/// Returns the cluster that owns a pool, PVC or volume, if the addresses in `named` select only some of its pools or PVCs.
+fn partly_selected_cluster<'a>(
+    address: &'a Address,
+    named: &[Address],
+    parts: &'a ObjectOwners,
+) -> Option<&'a String> {
+    let is_data =
+        |key: &ObjectKey| matches!(key.kind, Kind::PersistentVolumeClaim | Kind::PersistentVolume);
+    let (cluster, is_same_kind): (&String, fn(&ObjectKey) -> bool) = match address {
+        Address::ObjectOwner(ResourceAddress::Pool(cluster, _)) => (cluster, |_| true),
+        Address::Object(key) if is_data(key) => {
+            (parts.get(key)?.cluster.as_ref()?, |key| key.kind == Kind::PersistentVolumeClaim)
+        }
+        _ => return None,
+    };
+    let is_unselected = |(key, part): (&ObjectKey, &ObjectOwner)| {
+        let is_of = part.cluster.as_ref() == Some(cluster) && part.pool.is_some();
+        is_of && is_same_kind(key) && !named.iter().any(|it| it.matches(key, part))
+    };
+    parts.iter().any(is_unselected).then_some(cluster)
+}
+
+/// Explains why a part of a cluster cannot be destroyed alone, and suggests an alternative.
+fn instead(part: &Address, names: &NameIndex) -> String {
+    let Address::Object(claim) = part else {
+        return "Stopping only this pool would cause data loss.\n\
+             To remove the pool, delete it from the stack and apply, which first moves its data to the other \
+             members"
+            .to_owned();
+    };
+    let member = names.member_of_claim(claim).unwrap_or("MEMBER");
+    format!(
+        "All members would stop, and the database would then wait for the member that had this data.\n\
+         If that member has failed, run `tsinfra replace STACK {member}`. To scale in, lower `nodes`"
+    )
+}
+
+const MAX_SUGGESTIONS: usize = 6;
+
+fn format_suggestions(near: &[String]) -> String {
+    match near {
+        [] => "there is nothing to select".to_owned(),
+        [near] => format!("did you mean {near}?"),
+        near => format!("valid addresses include {}", near.join(", ")),
+    }
+}
+
+impl Selection {
+    /// Returns whether the selection has no targets and no excludes.
+    pub fn is_all(&self) -> bool {
+        self.targets.is_empty() && self.excludes.is_empty()
+    }
+
+    /// Rejects an address that matches nothing. It is probably a typo, which is dangerous with `--exclude`. `flags` are
+    /// the names of the target flag and the exclude flag, for the error message.
+    pub fn check(
+        &self,
+        parts: &ObjectOwners,
+        flags: [&'static str; 2],
+    ) -> Result<(), UnknownAddress> {
+        let flagged = self.targets.iter().map(|target| (flags[0], target));
+        let mut flagged = flagged.chain(self.excludes.iter().map(|one| (flags[1], one)));
+        let matches_nothing =
+            |address: &Address| !parts.iter().any(|(key, part)| address.matches(key, part));
+        match flagged.find(|(_, address)| matches_nothing(address)) {
+            Some((flag, address)) => {
+                let address = address.to_string();
+                let near = near(&address, parts);
+                Err(UnknownAddress { flag, address, near })
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Returns an untargeted cluster that uses the tier of `target`, if `target` is a volume that no cluster owns.
+    /// Destroying the volume would stop that cluster, although the cluster never used it.
+    fn cluster_using_tier_of<'a>(
+        &self,
+        target: &Address,
+        parts: &'a ObjectOwners,
+    ) -> Option<&'a String> {
+        let Address::Object(volume) = target else { return None };
+        let part = parts.get(volume).filter(|_| volume.kind == Kind::PersistentVolume)?;
+        let tier = part.tier.as_ref().filter(|_| part.cluster.is_none())?;
+        let runs = |cluster: &&String| {
+            parts.iter().any(|(key, part)| {
+                let is_cluster_set =
+                    key.kind == Kind::StatefulSet && part.cluster.as_ref() == Some(cluster);
+                is_cluster_set && !self.targets.iter().any(|target| target.matches(key, part))
+            })
+        };
+        let of_tier = parts.iter().filter(|(key, part)| {
+            key.kind == Kind::PersistentVolumeClaim && part.tier.as_ref() == Some(tier)
+        });
+        of_tier.filter_map(|(_, part)| part.cluster.as_ref()).find(runs)
+    }
+
+    /// Rejects a destroy that targets a pool or a member's data but leaves the rest of the cluster.
+    pub fn check_destroy(
+        &self,
+        parts: &ObjectOwners,
+        names: &NameIndex,
+        flag: &'static str,
+    ) -> Result<(), PartialDestroyError> {
+        const COULD_BIND_VOLUME: &str = "The cluster could still bind this volume, so its members would be stopped.\n\
+             To remove only the volume, delete it from its tier in the stack and apply";
+        for target in &self.targets {
+            let user = self
+                .cluster_using_tier_of(target, parts)
+                .map(|cluster| (cluster, COULD_BIND_VOLUME.to_owned()));
+            let partly_selected = || {
+                Some((
+                    partly_selected_cluster(target, &self.targets, parts)?,
+                    instead(target, names),
+                ))
+            };
+            if let Some((cluster, instead)) = user.or_else(partly_selected) {
+                return Err(PartialDestroyError::new(flag, target, cluster, instead));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reduces a plan to the selection. Targets keep the matching steps, their transitive dependencies and the waits
+    /// for kept steps. Excludes drop the matching steps and their transitive dependents.
+    pub fn filter_plan(&self, mut plan: Plan, parts: &ObjectOwners) -> Plan {
+        if self.is_all() {
+            return plan;
+        }
+        let kept = self.selected_steps(&plan, parts);
+        let (steps, refusals) = (plan.steps.len(), plan.refusals.len());
+        plan.steps.retain(|id, _| kept.contains(id));
+        let all_changes: BTreeSet<ObjectKey> = plan.changes.keys().cloned().collect();
+        let left =
+            |plan: &Plan, key: &ObjectKey| is_performed(&plan.steps, key, &plan.changes[key]);
+        let changes: BTreeSet<ObjectKey> = all_changes
+            .into_iter()
+            .filter(|key| left(&plan, key).unwrap_or_else(|| self.selects(key, parts)))
+            .collect();
+        plan.changes.retain(|key, _| changes.contains(key));
+        plan.conflicts.retain(|conflict| changes.contains(&conflict.object));
+        let keeps_refusal = |entry: &Refusal| self.keeps_refusal(entry, &plan.steps, parts);
+        plan.refusals =
+            plan.refusals.iter().filter(|entry| keeps_refusal(entry)).cloned().collect();
+        let text = |addresses: &[Address]| addresses.iter().map(Address::to_string).collect();
+        plan.selection = Some(PlanSelection {
+            target: text(&self.targets),
+            exclude: text(&self.excludes),
+            steps_left_out: steps - plan.steps.len(),
+            refusals_left_out: refusals - plan.refusals.len(),
+        });
+        plan
+    }
+
+    /// Returns whether `--target` and `--exclude` select an object directly, not as a dependency of another object.
+    pub fn selects(&self, key: &ObjectKey, parts: &ObjectOwners) -> bool {
+        let none = ObjectOwner::default();
+        let part = parts.get(key).unwrap_or(&none);
+        let named = |addresses: &[Address]| addresses.iter().any(|one| one.matches(key, part));
+        (self.targets.is_empty() || named(&self.targets)) && !named(&self.excludes)
+    }
+
+    fn selected_steps(&self, plan: &Plan, parts: &ObjectOwners) -> BTreeSet<StepId> {
+        let (steps, names) = (&plan.steps, &plan.inventory.pools);
+        let none = ObjectOwner::default();
+        let is_of = |addresses: &[Address], step: &Step| {
+            objects_of_step(step, parts).iter().any(|key| {
+                let part = parts.get(key).unwrap_or(&none);
+                addresses.iter().any(|address| address.matches(key, part))
+            })
+        };
+        // A member's volumes are only useful together, so excluding one PVC also keeps the others.
+        let is_excluded = |step: &Step| {
+            let owner = match &step.action {
+                Action::Delete { object, .. } => names.owner_of_claim(object),
+                _ => None,
+            };
+            let mut siblings =
+                owner.into_iter().flat_map(|(set, ordinal)| names.claims(&set, ordinal));
+            is_of(&self.excludes, step)
+                || siblings.any(|key| self.excludes.contains(&Address::Object(key)))
+        };
+        let graph = StepGraph::new(steps);
+        let dropped = graph.with_dependents(steps.keys().filter(|id| is_excluded(&steps[*id])));
+        let mut kept: BTreeSet<StepId> = steps.keys().cloned().collect();
+        kept.retain(|id| !dropped.contains(id));
+        if !self.targets.is_empty() {
+            // Excluded steps do not pull in their dependencies.
+            kept.retain(|id| is_of(&self.targets, &steps[id]));
+            kept = graph.with_dependencies(&kept);
+            // Waits write nothing, so keep those that confirm the kept steps.
+            extend_to_fixed_point(&mut kept, |kept| {
+                let waits = steps.iter().filter(|(id, step)| {
+                    step.action == Action::Await
+                        && !step.after.is_empty()
+                        && step.after.is_subset(kept)
+                        && !dropped.contains(*id)
+                });
+                waits.map(|(id, _)| id.clone()).collect()
+            });
+        }
+        // A step that only joins other steps is useless without dependents.
+        let awaited: BTreeSet<&StepId> = kept.iter().flat_map(|id| &steps[id].after).collect();
+        let is_idle = |step: &Step| step.action == Action::Await && step.until == Until::Accepted;
+        kept.retain(|id| awaited.contains(id) || !is_idle(&steps[id]));
+        kept
+    }
+
+    /// Returns whether a refusal stays in a partial plan. A refusal is dropped only if the plan omits the whole cluster, pool or
+    /// object that it concerns. A refusal that concerns no cluster stays as long as any step remains.
+    fn keeps_refusal(
+        &self,
+        entry: &Refusal,
+        steps: &BTreeMap<StepId, Step>,
+        parts: &ObjectOwners,
+    ) -> bool {
+        let Some(subject) = refusal_subject(entry, parts) else { return !steps.is_empty() };
+        let touches = |step: &Step| {
+            objects_of_step(step, parts).iter().any(|key| {
+                let part = parts.get(key).cloned().unwrap_or_default();
+                subject.matches(key, &part)
+            })
+        };
+        let overlaps = |one: &Address| one.covers(&subject, parts) || subject.covers(one, parts);
+        let is_targeted = self.targets.is_empty() || self.targets.iter().any(overlaps);
+        let left_out = self.excludes.iter().any(|one| one.covers(&subject, parts));
+        steps.values().any(touches) || is_targeted && !left_out
+    }
+}
+
+/// The rules whose refusals concern only one object, not its pool or cluster.
+const SINGLE_OBJECT_RULES: [Rule; 4] =
+    [Rule::Conflict, Rule::Immutable, Rule::Quorum, Rule::Refused];
+
+/// Returns the cluster, pool or object that a refusal concerns, or `None` if it concerns no known cluster.
+fn refusal_subject(entry: &Refusal, parts: &ObjectOwners) -> Option<Address> {
+    match entry.address.parse().ok()? {
+        Address::Object(key) => {
+            let part = parts.get(&key)?;
+            match (&part.cluster, &part.pool) {
+                (Some(_), _) if SINGLE_OBJECT_RULES.contains(&entry.rule) => {
+                    Some(Address::Object(key))
+                }
+                (Some(cluster), Some(pool)) => {
+                    Some(Address::ObjectOwner(ResourceAddress::pool(cluster, pool)))
+                }
+                (Some(cluster), None) => {
+                    Some(Address::ObjectOwner(ResourceAddress::cluster(cluster)))
+                }
+                (None, _) => None,
+            }
+        }
+        Address::ObjectOwner(ResourceAddress::Tier(_)) | Address::Module(_) => None,
+        Address::ObjectOwner(cluster_part) => Some(Address::ObjectOwner(cluster_part)),
+    }
+}
+
+fn extend_to_fixed_point(
+    set: &mut BTreeSet<StepId>,
+    follows: impl Fn(&BTreeSet<StepId>) -> BTreeSet<StepId>,
+) {
+    loop {
+        let before = set.len();
+        set.extend(follows(set));
+        if set.len() == before {
+            return;
+        }
+    }
+}
+
+/// Returns the object that a step acts on and the objects that it waits for.
+fn objects_of_step(step: &Step, parts: &ObjectOwners) -> BTreeSet<ObjectKey> {
+    let mut found: BTreeSet<ObjectKey> = step.action.object().into_iter().cloned().collect();
+    match &step.until {
+        Until::Accepted | Until::Elapsed { .. } => {}
+        Until::Expanded { claim, .. } => drop(found.insert(claim.clone())),
+        Until::RolledOut { object, .. }
+        | Until::Started { object, .. }
+        | Until::ControllerSynced { object }
+        | Until::Gone { object }
+        | Until::UidGone { object, .. }
+        | Until::MemberRejoined { object, .. }
+        | Until::Restarted { object, .. }
+        | Until::Recreated { object, .. }
+        | Until::JobCompleted { object }
+        | Until::PodsGone { object } => drop(found.insert(object.clone())),
+        Until::Released { claim, volume } => found.extend([claim.clone(), volume.clone()]),
+        Until::MemberRemoved { address, .. } => found.extend(sets_of([address], parts)),
+        Until::Joined { addresses, .. } => found.extend(sets_of(addresses, parts)),
+        // A statement that concerns no member already has the StatefulSet as its object.
+        Until::Database { fact, .. } => found.extend(sets_of(fact.members(), parts)),
+    }
+    found
+}
+
+fn sets_of<'a>(
+    addresses: impl IntoIterator<Item = &'a String>,
+    parts: &ObjectOwners,
+) -> BTreeSet<ObjectKey> {
+    let names: BTreeSet<&str> =
+        addresses.into_iter().filter_map(|it| Some(names::split_address(it)?.0)).collect();
+    let sets = parts.keys().filter(|key| key.kind == Kind::StatefulSet);
+    sets.filter(|key| names.contains(key.name.as_str())).cloned().collect()
+}
+
+/// Returns whether any of `steps` performs a planned change to an object. `None` if the change is `Keep`, which needs no step.
+fn is_performed(steps: &BTreeMap<StepId, Step>, key: &ObjectKey, change: &Change) -> Option<bool> {
+    let performs_change = |action: &Action| match action {
+        Action::Create { object, .. } => {
+            matches!(
+                change.operation,
+                ChangeOperation::Create | ChangeOperation::Replace | ChangeOperation::Recycle
+            ) && object == key
+        }
+        Action::Update { object, .. }
+        | Action::SetReclaim { volume: object, .. }
+        | Action::Reserve { volume: object, .. }
+        | Action::Expand { claim: object, .. } => {
+            change.operation == ChangeOperation::Update && object == key
+        }
+        Action::Delete { object, .. }
+        | Action::DeleteEmptySet { object, .. }
+        | Action::ForceDeletePod { pod: object, .. }
+        | Action::Purge { volume: object, .. } => {
+            matches!(change.operation, ChangeOperation::Delete | ChangeOperation::Recycle)
+                && object == key
+        }
+        Action::Relabel { object, .. } | Action::TakeOver { object, .. } => {
+            matches!(change.operation, ChangeOperation::Adopt | ChangeOperation::Forget)
+                && object == key
+        }
+        Action::Execute { .. }
+        | Action::Hold { .. }
+        | Action::ResumeJob { .. }
+        | Action::DeleteCompletedJob { .. }
+        | Action::Orphan { .. }
+        | Action::Scale { .. }
+        | Action::Identify { .. }
+        | Action::Restart { .. }
+        | Action::Backup(_)
+        | Action::Await => false,
+    };
+    (change.operation != ChangeOperation::Keep)
+        .then(|| steps.values().any(|step| performs_change(&step.action)))
+}
+
+/// Suggests replacements for a mistyped address: the closest valid address, or else the first few addresses in the stack.
+fn near(typed: &str, parts: &ObjectOwners) -> Vec<String> {
+    let mut all: BTreeSet<Address> = BTreeSet::new();
+    for (key, part) in parts {
+        if let Some(cluster) = &part.cluster {
+            let pool = part.pool.iter().map(|pool| ResourceAddress::pool(cluster, pool));
+            let parts = [ResourceAddress::cluster(cluster)].into_iter().chain(pool);
+            all.extend(parts.map(Address::ObjectOwner));
+        } else if let Some(tier) = &part.tier {
+            all.insert(Address::ObjectOwner(ResourceAddress::tier(tier)));
+        }
+        all.insert(Address::Object(key.clone()));
+    }
+    let names: Vec<String> = all.iter().map(Address::to_string).collect();
+    // The instances that `for_each` created from the module.
+    let instances = names.iter().filter_map(|name| {
+        let (key, _) = name.strip_prefix(typed)?.split_once('.')?;
+        (typed.starts_with("module.") && key.starts_with('-')).then(|| format!("{typed}{key}"))
+    });
+    let instances: BTreeSet<String> = instances.collect();
+    if !instances.is_empty() {
+        return instances.into_iter().take(MAX_SUGGESTIONS).collect();
+    }
+    match nearest(typed, names.iter().map(String::as_str)) {
+        Some(near) => vec![near.to_owned()],
+        None => names.into_iter().take(MAX_SUGGESTIONS).collect(),
+    }
+}

@@ -1,0 +1,161 @@
+//! The DNS addresses of a cluster's members, and the container settings that the database engine specifies for each pool.
+
+pub(super) mod durability;
+pub mod password;
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::{ClientProtocol, ClientSpec, ClusterSpec, PoolSpec, Role, ScaleOut};
+use db_engine::drivers::driver;
+use db_engine::workload::{Port, Workload};
+use tsinfra_model::observed::DatabaseScope;
+use tsinfra_model::stack::{Cluster, Pool, Stack};
+
+use super::services::metrics;
+use super::{certificates, labels, secret_settings};
+
+/// Returns the DNS suffix of a pool's members.
+pub fn domain(stack: &Stack, cluster: &Cluster, pool: &Pool) -> String {
+    let set = stack.names.set_name(&cluster.name, &pool.name);
+    stack.names.member_domain(&set, &stack.namespace, &stack.cluster_domain)
+}
+
+pub fn address(stack: &Stack, set: &str, ordinal: u32) -> String {
+    stack.names.address(set, ordinal, &stack.namespace, &stack.cluster_domain)
+}
+
+pub fn addresses(stack: &Stack, cluster: &Cluster, pool: &Pool) -> BTreeSet<String> {
+    let set = stack.names.set_name(&cluster.name, &pool.name);
+    (0..pool.nodes).map(|ordinal| address(stack, &set, ordinal)).collect()
+}
+
+pub fn workload(stack: &Stack, cluster: &Cluster, pool: &Pool) -> Workload {
+    workload_for(&spec(stack, cluster), stack, cluster, pool)
+}
+
+pub fn workload_for(spec: &ClusterSpec, stack: &Stack, cluster: &Cluster, pool: &Pool) -> Workload {
+    let workload = driver(cluster.engine).workload(spec, &pool_spec(stack, cluster, pool));
+    match stack.names.inherited(&cluster.name) {
+        Some(inherited) => workload.with_ports(&inherited.ports()),
+        None => workload,
+    }
+}
+
+pub fn pool_spec(stack: &Stack, cluster: &Cluster, pool: &Pool) -> PoolSpec {
+    PoolSpec {
+        role: pool.role,
+        domain: domain(stack, cluster, pool),
+        memory_bytes: pool.memory.bytes(),
+        cpu_milli: pool.cpu.milli(),
+        settings: metrics::settings(cluster, pool)
+            .into_iter()
+            .chain(pool.settings.clone())
+            .collect(),
+        separate_volumes: pool.separate_volumes.keys().copied().collect(),
+    }
+}
+
+pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
+    let seed = cluster.bootstrap_pool().map_or("", |pool| &pool.name);
+    let inherited = stack.names.inherited(&cluster.name).and_then(|it| it.cluster_name.as_ref());
+    ClusterSpec {
+        name: inherited.unwrap_or(&cluster.name).clone(),
+        version: cluster.version.clone(),
+        schema_replication: cluster.schema_replication,
+        data_replication: cluster.data_replication,
+        settings: cluster.settings.clone(),
+        voters: cluster.voters,
+        compute_members: compute_members(stack, cluster),
+        databases: cluster.databases.clone(),
+        split_for: split_targets(stack, cluster),
+        seed_host: address(stack, &stack.names.set_name(&cluster.name, seed), 0),
+        clients: ClientSpec {
+            protocols: cluster.expose.ports.clone(),
+            has_credentials: cluster.credentials.is_some(),
+        },
+        is_insecure: cluster.is_insecure,
+        serves_tls: cluster.tls.is_some(),
+        durability: cluster.durability,
+    }
+}
+
+fn compute_members(stack: &Stack, cluster: &Cluster) -> Vec<String> {
+    let pools = cluster.pools.values().filter(|pool| pool.role == Role::Compute);
+    pools.flat_map(|pool| addresses(stack, cluster, pool)).collect()
+}
+
+/// Returns the addresses of the storage members in pools with `scale_out = "split"`.
+fn split_targets(stack: &Stack, cluster: &Cluster) -> Vec<String> {
+    let storing = cluster.pools.values().filter(|pool| pool.role.stores_data());
+    let pools = storing.filter(|pool| pool.scale_out == ScaleOut::Split);
+    pools.flat_map(|pool| addresses(stack, cluster, pool)).collect()
+}
+
+/// Returns the connection details for querying a cluster's topology through any member that can report it.
+pub fn database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
+    let ports = cluster.pools.values().map(|pool| workload(stack, cluster, pool).topology_port);
+    let ports: Vec<Option<u16>> = ports.collect();
+    // Storage members that serve no clients can also respond, so the database stays reachable without the others.
+    let all_serve =
+        cluster.pools.values().all(|it| it.role == Role::Control || it.role.serves_clients());
+    let labels = match ports.contains(&None) && all_serve {
+        true => labels::serving_selector(stack, cluster),
+        false => labels::cluster_selector(stack, cluster),
+    };
+    DatabaseScope {
+        cluster: cluster.name.clone(),
+        engine: cluster.engine,
+        namespace: stack.namespace.clone(),
+        labels,
+        port: ports.into_iter().flatten().next().unwrap_or_default(),
+        credentials: cluster.credentials.clone(),
+        generates_password: cluster.generates_password,
+        certificates: certificates::mount::mounted_key(stack, cluster).map(|secret| secret.name),
+        url: cluster.url.clone(),
+        secret_settings: secret_settings::for_statements(cluster),
+        has_custom_names: stack.names.has_custom_names(&cluster.name),
+    }
+}
+
+/// Like [`database`], for a cluster whose pods do not have tsinfra's labels yet.
+pub fn foreign_database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
+    let serving = cluster.pools.values().filter(|pool| pool.role != Role::Control);
+    let names = serving.map(|pool| stack.pool_names(cluster, pool)).find(|it| it.is_inherited);
+    let own = database(stack, cluster);
+    DatabaseScope { labels: names.map_or(own.labels.clone(), |it| it.selector.clone()), ..own }
+}
+
+pub fn databases(stack: &Stack) -> Vec<DatabaseScope> {
+    stack.clusters.values().map(|cluster| database(stack, cluster)).collect()
+}
+
+/// Returns the container ports that clients may use, the default port first. The client Service has exactly these ports.
+pub fn client_ports(stack: &Stack, cluster: &Cluster) -> Vec<Port> {
+    let defaults = default_ports(stack, cluster);
+    if cluster.expose.ports.is_empty() || defaults.is_empty() {
+        return defaults;
+    }
+    let offered = driver(cluster.engine).client_protocols();
+    let port = |wanted| offered.iter().find(|(protocol, _)| protocol == wanted);
+    cluster.expose.ports.iter().filter_map(port).map(|(_, port)| port.clone()).collect()
+}
+
+/// Returns [`client_ports`], each with its protocol.
+pub fn client_protocols(stack: &Stack, cluster: &Cluster) -> Vec<(ClientProtocol, Port)> {
+    let offered = driver(cluster.engine).client_protocols();
+    let with_protocol = |port: &Port| offered.iter().find(|(_, it)| it == port).cloned();
+    client_ports(stack, cluster).iter().filter_map(with_protocol).collect()
+}
+
+/// Returns the client ports of a cluster without `expose.ports`. Members always listen on these ports.
+pub fn default_ports(stack: &Stack, cluster: &Cluster) -> Vec<Port> {
+    let workloads = cluster.pools.values().map(|pool| workload(stack, cluster, pool));
+    let serving = workloads.into_iter().find(|workload| !workload.client_ports.is_empty());
+    let port = |workload: &Workload, name: &str| {
+        workload.ports.iter().find(|port| port.name == name).cloned()
+    };
+    let ports = |workload: Workload| -> Vec<Port> {
+        workload.client_ports.iter().filter_map(|name| port(&workload, name)).collect()
+    };
+    serving.map(ports).unwrap_or_default()
+}

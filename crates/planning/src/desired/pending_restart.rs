@@ -1,0 +1,180 @@
+//! Keeps an upgrade of tsinfra from restarting pods (safety rule 17).
+//!
+//! If a StatefulSet's pod template differs from the desired one only in fields that tsinfra itself has revised, the
+//! template is updated and the pods keep running. An annotation lists the controller revisions of those pods. The next
+//! template change that comes from the stack drops the annotation and restarts every member.
+
+pub mod online;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::drivers::driver;
+use serde_json::{Value, json};
+use tsinfra_model::k8s::fields;
+use tsinfra_model::k8s::object::{
+    ANNOTATION_PENDING_RESTART, ANNOTATION_TEMPLATE_REVISION, ObjectKey, {self},
+};
+use tsinfra_model::k8s::views::PodView;
+use tsinfra_model::observed::replication::variable;
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::stack::Cluster;
+
+use self::online::OnlineChanges;
+use super::Desired;
+
+/// The current revision of tsinfra's pod templates. Raise it with any change that alters the template of an unchanged stack.
+const REVISION: &str = "5";
+
+/// The container fields that only tsinfra and `pod.patch` determine. A changed patch also changes an annotation.
+const REVISED_FIELDS: [&str; 7] = [
+    "command",
+    "args",
+    "lifecycle",
+    "startupProbe",
+    "readinessProbe",
+    "livenessProbe",
+    "volumeMounts",
+];
+
+/// The pod label that holds the revision of the template that the pod was created from.
+const CONTROLLER_REVISION: &str = "controller-revision-hash";
+
+/// Annotates a StatefulSet's manifest with tsinfra's template version, and the revisions of pods whose restart is deferred.
+pub(super) fn annotate(
+    manifest: &mut Value,
+    observed: &Observed,
+    cluster: &Cluster,
+    set: &ObjectKey,
+) {
+    let online = OnlineChanges::find(manifest, observed, cluster, set);
+    online.annotate(manifest, observed, set);
+    let pending: BTreeSet<&str> = match observed.objects.get(set) {
+        Some(live) => pending_revisions(manifest, cluster, live, &online),
+        None => {
+            let pods = observed.pods_of(set).map(|(_, pod)| pod);
+            let outdated = pods.filter(|pod| is_outdated_orphan(manifest, cluster, pod));
+            outdated.filter_map(|pod| pod.label(CONTROLLER_REVISION)).collect()
+        }
+    };
+    let annotations = &mut manifest["metadata"]["annotations"];
+    annotations[ANNOTATION_TEMPLATE_REVISION] = json!(REVISION);
+    if !pending.is_empty() {
+        annotations[ANNOTATION_PENDING_RESTART] = json!(Vec::from_iter(pending).join(","));
+    }
+}
+
+/// True if this release's template revision wrote the StatefulSet.
+pub(super) fn is_current(set: &LiveObject) -> bool {
+    set.annotation(ANNOTATION_TEMPLATE_REVISION) == Some(REVISION)
+}
+
+fn pending_revisions<'a>(
+    manifest: &Value,
+    cluster: &Cluster,
+    live: &'a LiveObject,
+    online: &OnlineChanges,
+) -> BTreeSet<&'a str> {
+    let mut pending: BTreeSet<&str> = revisions(&live.value).collect();
+    let is_current = is_current(live);
+    if is_current && pending.is_empty() {
+        return pending;
+    }
+    let changed_fields = fields::changed_fields(manifest, &live.value, &live.own_fields(manifest));
+    let changed: Vec<&str> = changed_fields
+        .iter()
+        .filter_map(|it| it.strip_prefix(".spec.template"))
+        .filter(|it| !online.covers(it))
+        .collect();
+    if changed.is_empty() {
+        return pending;
+    }
+    let templates = (&manifest["spec"]["template"], &live.value["spec"]["template"]);
+    if is_current || !changed.iter().all(|path| is_revised(cluster, templates, path)) {
+        return BTreeSet::new();
+    }
+    pending.extend(online::revisions(&live.value).chain(live.as_set().update_revision()));
+    pending
+}
+
+/// True if a pod without a StatefulSet differs from the desired template only in fields that a tsinfra upgrade changed.
+fn is_outdated_orphan(manifest: &Value, cluster: &Cluster, pod: &LiveObject) -> bool {
+    let template = &manifest["spec"]["template"];
+    let mut changed = fields::mismatched_fields(template, &pod.value);
+    // Admission adds to these lists.
+    changed.retain(|path| {
+        !path.starts_with(".spec.tolerations") && !path.starts_with(".spec.volumes")
+    });
+    changed.retain(|path| !pod.as_pod().is_redirected_probe(path));
+    !changed.is_empty()
+        && PodView(template).patch_digest() == pod.as_pod().patch_digest()
+        && changed.iter().all(|path| is_revised(cluster, (template, &pod.value), path))
+}
+
+/// True if a pod template differs at `path` because tsinfra was upgraded, not because the stack was edited.
+fn is_revised(cluster: &Cluster, (wanted, live): (&Value, &Value), path: &str) -> bool {
+    if path.starts_with(".spec.securityContext.sysctls") {
+        return true;
+    }
+    let lists = [".spec.containers[name=", ".spec.initContainers[name="];
+    let inside = lists.iter().find_map(|list| path.strip_prefix(list)?.split_once("]."));
+    let Some((_, field)) = inside else { return false };
+    if let Some((name, _)) = field.strip_prefix("env[name=").and_then(|it| it.split_once(']')) {
+        let engine = driver(cluster.engine);
+        let tables =
+            std::iter::once(&cluster.settings).chain(cluster.pools.values().map(|it| &it.settings));
+        let is_setting =
+            tables.flat_map(BTreeMap::keys).any(|setting| engine.setting_variable(setting) == name);
+        return engine.is_revised_variable(name)
+            && !(is_setting && variable(wanted, name).is_some());
+    }
+    if field == "image" {
+        return cluster.image.repository.is_none()
+            && vendor_and_tag(wanted) == vendor_and_tag(live);
+    }
+    REVISED_FIELDS.iter().any(|revised| field.starts_with(revised))
+}
+
+/// Returns the vendor and tag of a pod's image, such as `apache` and `2.0` in `apache/iotdb:2.0`. tsinfra may correct the rest.
+fn vendor_and_tag(pod: &Value) -> Option<(&str, &str)> {
+    let image = PodView(pod).main_container()?.image()?;
+    let (vendor, name) = image.strip_prefix("docker.io/").unwrap_or(image).split_once('/')?;
+    Some((vendor, name.split_once(':')?.1))
+}
+
+fn revisions(set: &Value) -> impl Iterator<Item = &str> {
+    let list = object::annotation(set, ANNOTATION_PENDING_RESTART).unwrap_or_default();
+    list.split(',').filter(|revision| !revision.is_empty())
+}
+
+impl Desired {
+    fn is_pending(&self, set: &ObjectKey, revision: Option<&str>) -> bool {
+        let wanted = self.objects.get(set);
+        wanted.is_some_and(|it| {
+            revisions(&it.manifest)
+                .chain(online::revisions(&it.manifest))
+                .any(|pending| Some(pending) == revision)
+        })
+    }
+
+    /// Returns whether the update of a live StatefulSet's template leaves its pods running.
+    pub fn defers_restart(&self, set: &ObjectKey, live: &LiveObject) -> bool {
+        self.is_pending(set, live.as_set().update_revision())
+    }
+
+    /// True if a pod matches the stack, and only lacks online settings or template changes from a tsinfra upgrade, which need no
+    /// restart now. False if the pod's image cannot be pulled: that pod has never run, so its restart is not deferred.
+    pub fn is_pending_restart(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
+        let mut reasons = pod.as_pod().all_statuses().filter_map(|it| it.waiting_reason());
+        self.is_pending(set, pod.label(CONTROLLER_REVISION))
+            && !reasons
+                .any(|it| matches!(it, "ErrImagePull" | "ImagePullBackOff" | "ImageInspectError"))
+    }
+
+    /// Returns the names of a StatefulSet's pods that get template changes from a tsinfra upgrade at their next restart.
+    pub fn pending_restarts<'a>(&self, observed: &'a Observed, set: &'a ObjectKey) -> Vec<&'a str> {
+        let pods = observed.pods_of(set).filter(|(_, pod)| {
+            self.is_pending_restart(set, pod) && !self.differs_only_online(set, pod)
+        });
+        pods.map(|(key, _)| key.name.as_str()).collect()
+    }
+}

@@ -1,0 +1,237 @@
+//! Helper Jobs that check, create or wipe a node's directory before its local PersistentVolume is created.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use tsinfra_model::k8s::fields::hex;
+use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, ObjectKey};
+use tsinfra_model::k8s::views::VolumeView;
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::actions::job::{NodeDirectory, TASK_PREPARE, TASK_SCRUB};
+use tsinfra_model::stack::{PrepareMode, Stack, Tier};
+
+use super::labels;
+use super::pod::images;
+
+/// The deadline of a helper Job in seconds, after which Kubernetes fails it and stops its pods. The work takes a
+/// second, but the image pull can take minutes.
+pub const HELPER_DEADLINE_SECONDS: u64 = 300;
+
+/// How often a Job that checks a directory is retried. A retry helps if a node briefly lacks resources, not if files exist.
+const RETRIES: u32 = 1;
+
+/// The time that Kubernetes keeps a finished Job for inspection, in seconds (one day).
+const TTL_SECONDS: u32 = 86_400;
+
+/// The maximum length of a Job's name before its hash suffix. Adding the hash, a pod's five-character suffix and two hyphens
+/// gives 57 of the 63 characters that a label allows.
+const NAME_MAX: usize = 40;
+
+const HASH_LENGTH: usize = 10;
+
+const MOUNT_PATH: &str = "/directory";
+
+const TERMINATION_LOG: &str = "/dev/termination-log";
+
+/// The script that fails if a volume's directory contains anything but `lost+found`. Without this check, a member could start on
+/// unrelated data, or mix that data with its own.
+const CHECK_SCRIPT: &str = "\
+set -eu
+all=$(ls -A \"$1\")
+found=$(printf '%s\\n' \"$all\" | grep -vxF lost+found | head -n 1)
+if [ -n \"$found\" ]; then
+  printf 'it is not empty: it holds %s' \"$found\" | tee \"$2\"
+  exit 1
+fi
+";
+
+/// The script that deletes the directory's contents. It deletes symlinks without following them. It does not enter
+/// other file systems, so a nested mount is left intact and fails the Job.
+const SCRUB_SCRIPT: &str = "\
+set -eu
+find \"$1\" -xdev -mindepth 1 ! -path \"$1/lost+found\" ! -path \"$1/lost+found/*\" -delete
+";
+
+/// The default user of helper Jobs, which can read and wipe any directory.
+const ROOT: i64 = 0;
+
+/// The capability to read the directories of any user.
+const CAP_DAC_OVERRIDE: &str = "DAC_OVERRIDE";
+
+/// The capability to delete files in sticky directories such as `/tmp`.
+const CAP_FOWNER: &str = "FOWNER";
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct PreparationJob {
+    /// The Job's namespace and name. The name contains a hash of the manifest, so a leftover Job with this name is identical.
+    pub job: ObjectKey,
+    pub manifest: Value,
+    pub directory: NodeDirectory,
+    /// Selects whether the Job creates a missing directory or fails.
+    pub mode: PrepareMode,
+}
+
+/// Returns the Job that checks or creates a local PersistentVolume's directory. `None` if the tier does not set `prepare`.
+pub fn preparation(stack: &Stack, volume: &Value) -> Option<PreparationJob> {
+    let tier = stack.storage.get(labels::tier_of(volume)?)?;
+    let mode = tier.prepare?;
+    let directory = directory(volume)?;
+    let kind = match mode {
+        // The kubelet creates the directory as root-owned and world-readable. That is enough, because it assigns a
+        // local volume's root to the members' `fsGroup` before they start.
+        PrepareMode::Create => "DirectoryOrCreate",
+        PrepareMode::Expect => "Directory",
+    };
+    let work = HelperTask {
+        task: TASK_PREPARE,
+        script: CHECK_SCRIPT.to_owned(),
+        kind,
+        is_read_only: true,
+        capabilities: &[CAP_DAC_OVERRIDE],
+        is_suspended: false,
+        hash_salt: "",
+    };
+    let (job, manifest) = work.job(stack, tier, &directory);
+    Some(PreparationJob { job, manifest, directory, mode })
+}
+
+/// Returns the Job that wipes an existing volume's directory so that the volume can be re-created. The name is unique
+/// to the volume and the PVC that released it. The Job is created suspended; see [`tsinfra_model::plan::step::Action::ResumeJob`].
+pub fn scrub(stack: &Stack, tier: &Tier, volume: &LiveObject) -> Option<(ObjectKey, Value)> {
+    let hash_salt = format!("{} {}", volume.uid(), volume.as_volume().claim_uid()?);
+    let work = HelperTask {
+        task: TASK_SCRUB,
+        script: format!("{SCRUB_SCRIPT}{CHECK_SCRIPT}"),
+        kind: "Directory",
+        is_read_only: false,
+        capabilities: &[CAP_DAC_OVERRIDE, CAP_FOWNER],
+        is_suspended: true,
+        hash_salt: &hash_salt,
+    };
+    Some(work.job(stack, tier, &directory(&volume.value)?))
+}
+
+pub fn directory(volume: &Value) -> Option<NodeDirectory> {
+    let (node, path) = VolumeView(volume).first_node().zip(VolumeView(volume).local_path())?;
+    Some(NodeDirectory { node: node.to_owned(), path: path.to_owned() })
+}
+
+/// The task of a helper Job and the access that it needs.
+struct HelperTask<'a> {
+    task: &'static str,
+    script: String,
+    /// The type of the `hostPath` volume.
+    kind: &'static str,
+    is_read_only: bool,
+    capabilities: &'static [&'static str],
+    is_suspended: bool,
+    /// Extra input for the hash in the Job's name, so that separate runs of one task get different names.
+    hash_salt: &'a str,
+}
+
+impl HelperTask<'_> {
+    fn job(&self, stack: &Stack, tier: &Tier, directory: &NodeDirectory) -> (ObjectKey, Value) {
+        let mut manifest = self.manifest(stack, tier, directory);
+        let digest = Sha256::digest(format!("{manifest}{}", self.hash_salt).as_bytes());
+        let hash = hex(&digest);
+        let name =
+            names::job_name(self.task, &tier.name, &directory.node, NAME_MAX, &hash[..HASH_LENGTH]);
+        manifest["metadata"]["name"] = json!(name);
+        // An injected sidecar would keep the Job from completing. The opt-out does not affect the task, so the hash omits it.
+        let pod = &mut manifest["spec"]["template"]["metadata"];
+        pod["labels"]["sidecar.istio.io/inject"] = json!("false");
+        pod["annotations"]["linkerd.io/inject"] = json!("disabled");
+        (ObjectKey::namespaced(Kind::Job, &stack.namespace, name), manifest)
+    }
+
+    fn manifest(&self, stack: &Stack, tier: &Tier, directory: &NodeDirectory) -> Value {
+        let labels = labels::for_helper(stack, &tier.name, self.task);
+        json!({
+            "apiVersion": Kind::Job.api_version(),
+            "kind": Kind::Job.as_str(),
+            "metadata": { "namespace": stack.namespace, "labels": labels },
+            "spec": {
+                "suspend": self.is_suspended,
+                "backoffLimit": RETRIES,
+                "activeDeadlineSeconds": HELPER_DEADLINE_SECONDS,
+                "ttlSecondsAfterFinished": TTL_SECONDS,
+                "template": {
+                    "metadata": { "labels": labels },
+                    "spec": self.pod(stack, tier, directory),
+                },
+            },
+        })
+    }
+
+    fn pod(&self, stack: &Stack, tier: &Tier, directory: &NodeDirectory) -> Value {
+        let mut pod = json!({
+            "restartPolicy": "Never",
+            "automountServiceAccountToken": false,
+            "enableServiceLinks": false,
+            "nodeSelector": { LABEL_HOSTNAME: directory.node },
+            // Taints keep workloads off a storage node, but must not block its preparation.
+            "tolerations": [{ "operator": "Exists" }],
+            "securityContext": Self::security(stack),
+            "containers": [self.container(stack)],
+            "volumes": [
+                { "name": "directory", "hostPath": { "path": directory.path, "type": self.kind } },
+            ],
+        });
+        let secrets = pull_secrets(stack, tier);
+        if !secrets.is_empty() {
+            pod["imagePullSecrets"] = secrets.iter().map(|name| json!({ "name": name })).collect();
+        }
+        if let Some(account) = &stack.helper_pod.service_account {
+            pod["serviceAccountName"] = json!(account);
+        }
+        pod
+    }
+
+    /// Returns the pod's security context. Kubernetes does not relabel `hostPath` volumes for SELinux
+    /// (`pkg/volume/hostpath/host_path.go` in 1.36.3), so only `spc_t` containers can access them. Nodes without
+    /// SELinux ignore the option.
+    fn security(stack: &Stack) -> Value {
+        let mut security = json!({
+            "seccompProfile": { "type": "RuntimeDefault" },
+            "seLinuxOptions": { "type": "spc_t" },
+        });
+        if let Some(user) = stack.helper_pod.user_id(Some(ROOT)) {
+            security["runAsUser"] = json!(user);
+        }
+        if let Some(group) = stack.helper_pod.group {
+            security["runAsGroup"] = json!(group);
+        }
+        security
+    }
+
+    fn container(&self, stack: &Stack) -> Value {
+        let resources = json!({ "cpu": "50m", "memory": "32Mi" });
+        json!({
+            "name": self.task,
+            "image": images::resolve(stack, &stack.helper_image),
+            "command": ["sh", "-c", self.script, self.task, MOUNT_PATH, TERMINATION_LOG],
+            "resources": { "requests": resources, "limits": resources },
+            "terminationMessagePolicy": "FallbackToLogsOnError",
+            "securityContext": {
+                "allowPrivilegeEscalation": false,
+                "readOnlyRootFilesystem": true,
+                "capabilities": { "drop": ["ALL"], "add": self.capabilities },
+            },
+            "volumeMounts": [
+                { "name": "directory", "mountPath": MOUNT_PATH, "readOnly": self.is_read_only },
+            ],
+        })
+    }
+}
+
+/// Returns the image pull Secrets of the clusters that use a storage tier. Jobs that prepare or wipe the tier's directories use
+/// them, because a site with a private registry keeps the Job's image there too.
+fn pull_secrets<'a>(stack: &'a Stack, tier: &Tier) -> BTreeSet<&'a str> {
+    let uses = |cluster: &&tsinfra_model::stack::Cluster| {
+        cluster.pools.values().any(|pool| pool.volumes_from(&tier.name) > 0)
+    };
+    let clusters = stack.clusters.values().filter(uses);
+    clusters.flat_map(|cluster| &cluster.image.pull_secrets).map(String::as_str).collect()
+}

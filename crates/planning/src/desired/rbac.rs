@@ -1,0 +1,309 @@
+//! Builds RBAC rules from the permissions that each Kubernetes kind declares. `tsinfra rbac` prints the rules that a stack needs,
+//! and a test checks that docs/permissions.md lists them all.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::{EngineKind, KaiwudbVariant};
+use db_engine::drivers::driver;
+use tsinfra_model::backup::{cache, scratch};
+use tsinfra_model::inventory::Inventory;
+use tsinfra_model::inventory::control::Control;
+use tsinfra_model::inventory::history::History;
+use tsinfra_model::inventory::record::ClusterRecord as _;
+use tsinfra_model::k8s::kinds::KindPhase;
+use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::k8s::rbac::{EVENTS, PermissionRow, RuleCondition};
+use tsinfra_model::lock::StackLock;
+use tsinfra_model::stack::addresses::ResourceAddress;
+use tsinfra_model::stack::{Cluster, Reclaim, Recycle, Stack, Tier, TierKind};
+
+use crate::desired::services::metrics;
+use crate::desired::{certificates, secret_settings, unattended};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RbacResource {
+    Objects(Kind),
+    /// A namespaced resource of the core API group that is not a `Kind`, such as `events` or `pods/exec`.
+    Core(&'static str),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AccessLevel {
+    Read,
+    DryRun,
+    Full,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PolicyRule {
+    /// The API group, which is empty for the core group.
+    pub group: &'static str,
+    /// The resource, such as `pods/exec`.
+    pub resource: &'static str,
+    /// The verbs, in the order of [`VERBS`].
+    pub verbs: Vec<&'static str>,
+    /// The `resourceNames`. An empty set allows all objects.
+    pub names: BTreeSet<String>,
+    pub why: Vec<&'static str>,
+}
+
+/// All RBAC verbs that tsinfra uses, in the order in which rules list them.
+pub const VERBS: [&str; 7] = ["get", "list", "watch", "create", "update", "patch", "delete"];
+
+/// The sort key (`rbac_section`) of the RBAC rule for events, which is printed after the kinds that have the same key.
+const EVENTS_SECTION: u8 = 2;
+
+/// Returns every permission that tsinfra may need, in output order. `permissions::required` computes the subset for one plan.
+pub fn rows() -> Vec<(RbacResource, PermissionRow)> {
+    let of_kinds = Kind::ALL.into_iter().flat_map(|kind| {
+        let resource = move |row: &PermissionRow| {
+            row.core_resource.map_or(RbacResource::Objects(kind), RbacResource::Core)
+        };
+        kind.info().rbac.iter().map(move |row| (kind.info().rbac_section, resource(row), *row))
+    });
+    let events =
+        EVENTS.core_resource.map(|name| (EVENTS_SECTION, RbacResource::Core(name), EVENTS));
+    let mut rows: Vec<_> = of_kinds.chain(events).collect();
+    rows.sort_by_key(|(section, ..)| *section);
+    rows.into_iter().map(|(_, resource, row)| (resource, row)).collect()
+}
+
+impl AccessLevel {
+    fn verbs(self, row: &PermissionRow) -> Vec<&'static str> {
+        match self {
+            Self::Read => row.read.to_vec(),
+            Self::DryRun => row.dry_run.to_vec(),
+            Self::Full => [row.read, row.dry_run, row.apply].concat(),
+        }
+    }
+}
+
+impl RbacResource {
+    /// Returns the API group and the resource name for an RBAC rule.
+    pub fn group_and_resource(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Objects(kind) => (kind.group(), kind.plural()),
+            Self::Core(resource) => ("", resource),
+        }
+    }
+
+    pub fn namespaced(self) -> bool {
+        match self {
+            Self::Objects(kind) => kind.is_namespaced(),
+            Self::Core(_) => true,
+        }
+    }
+
+    /// Returns the names of the objects that the stack accesses, or an empty set if they are not known in advance.
+    fn names(self, stack: &Stack) -> BTreeSet<String> {
+        match self {
+            Self::Objects(Kind::Namespace) => [stack.namespace.clone()].into(),
+            Self::Objects(Kind::ConfigMap) => {
+                let caches =
+                    stack.backups.keys().map(|it| cache::key(&stack.namespace, &stack.name, it));
+                let (namespace, name) = (&stack.namespace, &stack.name);
+                let control = stack.unattended.as_ref().map(|_| Control::key(namespace, name));
+                caches
+                    .chain([Inventory::key(namespace, name), History::key(namespace, name)])
+                    .chain(control)
+                    .map(|it| it.name)
+                    .collect()
+            }
+            Self::Objects(Kind::Lease) => {
+                [StackLock::key(&stack.namespace, &stack.name).name].into()
+            }
+            Self::Core("secrets") => {
+                let cluster_secrets = |cluster: &Cluster| {
+                    let settings = secret_settings::for_statements(cluster).into_values();
+                    let tls = cluster.tls_secret().map(str::to_owned);
+                    settings.map(|it| it.secret).chain(cluster.credentials.clone()).chain(tls)
+                };
+                stack.clusters.values().flat_map(cluster_secrets).collect()
+            }
+            Self::Objects(Kind::Secret) => {
+                let clusters = stack.clusters.values();
+                let with_certificates =
+                    clusters.filter(|it| certificates::key(stack, it).is_some());
+                // A renamed cluster's objects keep their original names.
+                let names = with_certificates.flat_map(|cluster| {
+                    let now = ResourceAddress::cluster(&cluster.name);
+                    let before = stack
+                        .moved
+                        .iter()
+                        .filter(move |it| stack.final_address(&it.from).as_ref() == Some(&now));
+                    let before = before.map(|it| it.from.name().to_owned());
+                    before.chain([cluster.name.clone()])
+                });
+                let generated = stack.clusters.values().filter(|it| it.generates_password);
+                let passwords = generated.filter_map(|it| it.credentials.clone());
+                names.map(|name: String| certificates::name(&name)).chain(passwords).collect()
+            }
+            Self::Objects(kind) if kind.info().phase == KindPhase::Automation => {
+                [unattended::key(kind, &stack.namespace, &stack.name).name].into()
+            }
+            Self::Objects(_) | Self::Core(_) => BTreeSet::new(),
+        }
+    }
+}
+
+pub fn is_met(condition: RuleCondition, stack: &Stack) -> bool {
+    let tier = |is: fn(&Tier) -> bool| stack.storage.values().any(is);
+    let cluster = |is: fn(&Cluster) -> bool| stack.clusters.values().any(is);
+    match condition {
+        RuleCondition::Always => true,
+        RuleCondition::CreatesStorageClass => {
+            tier(|it| !matches!(it.kind, TierKind::CsiClass { .. }))
+        }
+        RuleCondition::HasLocalTier => tier(Tier::is_local),
+        RuleCondition::DeletesVolumes => tier(|it| it.reclaim == Reclaim::Delete),
+        RuleCondition::RetainsVolumes => tier(|it| it.reclaim == Reclaim::Retain && !it.is_local()),
+        RuleCondition::HasHelpers => {
+            tier(|it| it.prepare.is_some() || it.recycle == Recycle::Scrub)
+        }
+        RuleCondition::HasBackups => {
+            !stack.backups.is_empty() || cluster(|it| it.restore.is_some())
+        }
+        RuleCondition::IsUnattended => stack.unattended.is_some(),
+        RuleCondition::ExpandsVolumes => cluster(|it| {
+            it.pools.values().flat_map(|pool| pool.storage()).any(|(_, it)| it.max_size.is_some())
+        }),
+        RuleCondition::HasNetworkPolicy => cluster(|it| it.network_policy.is_some()),
+        RuleCondition::HasPodMonitor => {
+            stack.clusters.values().any(|it| metrics::key(stack, it).is_some())
+        }
+        RuleCondition::UsesPortForward => cluster(|it| it.url.is_none()),
+        RuleCondition::ReadsSecrets => cluster(|it| {
+            it.tls_secret().is_some()
+                || it.credentials.is_some()
+                || !secret_settings::for_statements(it).is_empty()
+        }),
+        RuleCondition::IssuesCertificates => {
+            stack.clusters.values().any(|it| certificates::key(stack, it).is_some())
+        }
+        RuleCondition::GeneratesPasswords => cluster(|it| it.generates_password),
+        RuleCondition::RunsCommands => cluster(|it| driver(it.engine).info().runs_commands),
+        RuleCondition::RestartsProcesses => cluster(|it| {
+            driver(it.engine).info().restart_command.is_some()
+                || it.pools.values().any(|pool| pool.inherited.is_some())
+        }),
+        RuleCondition::Repairs => {
+            cluster(|cluster| driver(cluster.engine).info().replication.is_some())
+        }
+    }
+}
+
+/// Returns the RBAC rules that a stack needs: for namespaced resources if `namespaced`, or else for cluster-scoped ones.
+pub fn rules(stack: &Stack, namespaced: bool, level: AccessLevel) -> Vec<PolicyRule> {
+    let mut rules = own_rules(stack, namespaced, level);
+    // Kubernetes lets a user grant only the permissions that the user has, so these cover the Role of unattended runs.
+    if level == AccessLevel::Full {
+        let missing = drill_rules(stack, namespaced)
+            .into_iter()
+            .filter(|it| !rules.iter().any(|own| own.covers(it)));
+        rules.extend(Vec::from_iter(missing));
+    }
+    rules
+}
+
+/// Returns the rules for the temporary stacks of scheduled drills.
+pub(super) fn drill_rules(stack: &Stack, namespaced: bool) -> Vec<PolicyRule> {
+    let drilled = stack.backups.values().filter(|it| it.drill.is_some());
+    let copies = drilled
+        .filter_map(|it| scratch::stack(stack, it, stack.clusters.get(&it.cluster)?, None).ok());
+    let rules = copies.flat_map(|copy| own_rules(&copy, namespaced, AccessLevel::Full));
+    rules
+        .map(|rule| PolicyRule {
+            why: vec!["run the temporary stack of a scheduled drill"],
+            ..rule
+        })
+        .collect()
+}
+
+pub(super) fn own_rules(stack: &Stack, namespaced: bool, level: AccessLevel) -> Vec<PolicyRule> {
+    let rows = rows().into_iter().filter(|(resource, _)| resource.namespaced() == namespaced);
+    let mut rules: Vec<PolicyRule> = Vec::new();
+    for (target, row) in
+        rows.filter(|(_, row)| is_met(row.when, stack) && !level.verbs(row).is_empty())
+    {
+        let ((group, resource), names) = (target.group_and_resource(), target.names(stack));
+        let is_same =
+            |it: &&mut PolicyRule| (it.group, it.resource, &it.names) == (group, resource, &names);
+        if let Some(rule) = rules.iter_mut().find(is_same) {
+            rule.verbs.extend(level.verbs(&row));
+            rule.why.push(row.why);
+        } else {
+            let verbs = level.verbs(&row);
+            rules.push(PolicyRule { group, resource, verbs, names, why: vec![row.why] });
+        }
+    }
+    rules.into_iter().flat_map(PolicyRule::normalize).collect()
+}
+
+impl PolicyRule {
+    /// True if this rule grants everything that `other` grants.
+    pub fn covers(&self, other: &Self) -> bool {
+        (self.group, self.resource) == (other.group, other.resource)
+            && other.verbs.iter().all(|verb| self.verbs.contains(verb))
+            && (self.names.is_empty()
+                || !other.names.is_empty() && self.names.is_superset(&other.names))
+    }
+
+    /// Sorts and deduplicates a rule's verbs. Moves `create` to its own rule if needed: RBAC cannot restrict it by name.
+    fn normalize(self) -> Vec<Self> {
+        let sorted_verbs = |is_wanted: &dyn Fn(&str) -> bool| -> Vec<&'static str> {
+            VERBS.into_iter().filter(|it| self.verbs.contains(it) && is_wanted(it)).collect()
+        };
+        if self.names.is_empty() {
+            return vec![Self { verbs: sorted_verbs(&|_| true), ..self }];
+        }
+        let create_rule = Self {
+            verbs: sorted_verbs(&|it| it == "create"),
+            names: BTreeSet::new(),
+            ..self.clone()
+        };
+        let rest = Self { verbs: sorted_verbs(&|it| it != "create"), ..self };
+        [rest, create_rule].into_iter().filter(|it| !it.verbs.is_empty()).collect()
+    }
+}
+
+/// Describes, for the manual, which stacks need a permission. The text is empty for [`RuleCondition::Always`].
+pub fn describe_condition(condition: RuleCondition) -> String {
+    let words = match condition {
+        RuleCondition::Always => "",
+        RuleCondition::CreatesStorageClass => "tiers without `class`",
+        RuleCondition::HasLocalTier => "local tiers",
+        RuleCondition::DeletesVolumes => "tiers with `reclaim = \"delete\"`",
+        RuleCondition::RetainsVolumes => "CSI tiers with `reclaim = \"retain\"`",
+        RuleCondition::HasHelpers => "tiers with `prepare` or `recycle`",
+        RuleCondition::HasBackups => "stacks with `[backup.NAME]` or `restore`",
+        RuleCondition::IsUnattended => "stacks with `[unattended]`",
+        RuleCondition::ExpandsVolumes => "volumes with `max_size`",
+        RuleCondition::HasNetworkPolicy => "clusters with `network_policy`",
+        RuleCondition::HasPodMonitor => "clusters with `metrics.discovery = \"pod-monitor\"`",
+        RuleCondition::GeneratesPasswords => "clusters with `credentials.generate`",
+        RuleCondition::UsesPortForward => "clusters without `connect.url`",
+        RuleCondition::Repairs => "IoTDB",
+        RuleCondition::ReadsSecrets => {
+            "clusters with `credentials` or `tls.secret`, or with a cluster-wide setting from a Secret"
+        }
+        RuleCondition::IssuesCertificates => {
+            let issues = |it: &EngineKind| driver(*it).info().insecure_key.is_some();
+            let engines = EngineKind::ALL.into_iter().filter(issues).map(EngineKind::title);
+            return format!(
+                "{} with certificates, or clusters with `tls.generate`",
+                engines.collect::<Vec<&str>>().join(", ")
+            );
+        }
+        RuleCondition::RunsCommands => {
+            let runs = |it: &EngineKind| driver(*it).info().runs_commands;
+            let engines = KaiwudbVariant::ALL.into_iter().map(EngineKind::Kaiwudb).filter(runs);
+            return engines.map(EngineKind::title).collect::<Vec<&str>>().join(", ");
+        }
+        RuleCondition::RestartsProcesses => {
+            let restarts = |it: &EngineKind| driver(*it).info().restart_command.is_some();
+            let engines = EngineKind::ALL.into_iter().filter(restarts).map(EngineKind::title);
+            return engines.collect::<Vec<&str>>().join(", ");
+        }
+    };
+    words.to_owned()
+}

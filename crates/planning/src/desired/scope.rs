@@ -1,0 +1,100 @@
+//! The objects and databases that must be read before a stack can be planned.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::backup::cache;
+use tsinfra_model::k8s::kinds::KindListing;
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, Labels, ObjectKey};
+use tsinfra_model::observed::{ListRequest, LiveObject, Observed, ReadScope};
+use tsinfra_model::stack::{Stack, Tier};
+
+use super::services::{metrics, network_policy};
+use super::{Desired, certificates, members, storage, unattended};
+
+/// Returns the objects and databases to read before planning a stack, with one LIST request per kind.
+pub fn scope(stack: &Stack) -> ReadScope {
+    let has_local_tier = stack.storage.values().any(Tier::is_local);
+    let lists = ListRequest::for_kinds(
+        (&stack.name, &stack.namespace),
+        |kind| has_local_tier || !kind.needs_local_tier,
+        |kind| kind.listing == KindListing::Labeled,
+    );
+    let mut gets = vec![ObjectKey::cluster_scoped(Kind::Namespace, &stack.namespace)];
+    let classes =
+        stack.storage.values().map(|tier| stack.storage_class(tier)).filter(|it| !it.is_empty());
+    gets.extend(classes.map(|name| ObjectKey::cluster_scoped(Kind::StorageClass, name)));
+    gets.extend(stack.clusters.values().filter_map(|cluster| certificates::key(stack, cluster)));
+    for key_of in [network_policy::key, metrics::key, members::password::key] {
+        gets.extend(stack.clusters.values().filter_map(|cluster| key_of(stack, cluster)));
+    }
+    gets.extend(stack.backups.keys().map(|name| cache::key(&stack.namespace, &stack.name, name)));
+    gets.extend(unattended::keys(stack));
+    let optional = Kind::ALL.into_iter().filter(|it| it.info().listing == KindListing::IfPermitted);
+    let namespace = Some(stack.namespace.clone());
+    let list = |kind| ListRequest { kind, namespace: namespace.clone(), labels: Labels::new() };
+    ReadScope {
+        lists,
+        optional_lists: optional.map(list).collect(),
+        gets,
+        databases: members::databases(stack),
+        // The zones of the nodes determine the pod templates.
+        nodes: !has_local_tier && stack.clusters.values().any(|it| it.spread.is_some()),
+        tls_secrets: stack
+            .clusters
+            .values()
+            .filter_map(|it| certificates::mount::supplied_key(stack, it))
+            .collect(),
+        inventory: Some((stack.namespace.clone(), stack.name.clone())),
+        ..ReadScope::default()
+    }
+}
+
+/// True if Nodes need an extra read: the stack uses node-bound volumes but has no local tier, so Nodes were not listed.
+pub fn needs_nodes(stack: &Stack, observed: &Observed) -> bool {
+    let is_inherited = |claim: &ObjectKey| {
+        stack.names.set_of_claim(claim).is_some_and(|set| stack.names.is_inherited(&set.name))
+    };
+    let is_ours = |key: &ObjectKey, claim: &LiveObject| {
+        claim.label(LABEL_STACK) == Some(&stack.name) || is_inherited(key)
+    };
+    let claims =
+        observed.of_kind(Kind::PersistentVolumeClaim).filter(|(key, claim)| is_ours(key, claim));
+    let mut nodes = claims.filter_map(|(key, _)| storage::node_of_claim(observed, key));
+    !stack.storage.values().any(Tier::is_local) && nodes.next().is_some()
+}
+
+/// Returns the extra objects to read before a destroy or scale-in: the volumes and StorageClasses of the PVCs to be deleted. They
+/// are read by name, because a provisioner or an administrator created them without the stack's label, and their tier may no
+/// longer be declared.
+///
+/// Also returns the objects in the state whose kind is not listed, such as Secrets. Only the state leads to those that were
+/// removed from the stack.
+pub fn volumes(
+    stack: &Stack,
+    desired: &Desired,
+    observed: &Observed,
+    is_destroyed: impl Fn(&str) -> bool,
+) -> ReadScope {
+    let claims = observed.of_kind(Kind::PersistentVolumeClaim).filter(|(key, claim)| {
+        let is_deleted =
+            |cluster: &str| is_destroyed(cluster) || desired.is_surplus_claim(key, cluster);
+        claim.label(LABEL_STACK) == Some(&stack.name)
+            && claim.label(LABEL_CLUSTER).is_some_and(is_deleted)
+    });
+    let named = |kind: Kind, name: Option<&str>| {
+        name.filter(|it| !it.is_empty()).map(|name| ObjectKey::cluster_scoped(kind, name))
+    };
+    let referenced = claims.flat_map(|(_, claim)| {
+        let volume = named(Kind::PersistentVolume, claim.as_claim().volume_name());
+        let class = named(Kind::StorageClass, claim.as_claim().class_name());
+        volume.into_iter().chain(class)
+    });
+    let state = observed.inventory.iter().flat_map(|state| &state.items);
+    let unlisted = state
+        .filter(|(key, item)| key.kind.is_managed() && !key.kind.is_listable() && !item.released);
+    let unread: BTreeSet<ObjectKey> = referenced
+        .chain(unlisted.map(|(key, _)| key.clone()))
+        .filter(|key| !observed.objects.contains_key(key))
+        .collect();
+    ReadScope { gets: unread.into_iter().collect(), ..ReadScope::default() }
+}

@@ -1,0 +1,92 @@
+//! The seed address, which members contact to join their cluster: normally the member that bootstrapped it. If that member lost
+//! its data and contacted itself, it would bootstrap a second cluster, so it contacts a peer until it has rejoined.
+
+use db_engine::drivers::driver;
+use db_engine::engine::{MemberState, Topology, host};
+use serde_json::{Value, json};
+use tsinfra_model::inventory::Inventory;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::k8s::views::{StatefulSetView, main_env_mut};
+use tsinfra_model::observed::{DatabaseView, Observed};
+use tsinfra_model::stack::{Cluster, Pool, Stack};
+
+use super::members;
+
+/// Adds an environment variable with the cluster ID, if the engine needs it to distinguish a seed node that lost its data from a
+/// new cluster. The kubelet reads the value from the state's ConfigMap at each container start, so the pod template does not
+/// change when the ID becomes known.
+pub fn add_cluster_id(template: &mut Value, stack: &Stack, cluster: &Cluster) {
+    let Some(variable) = driver(cluster.engine).info().cluster_id_variable else { return };
+    let source = json!({
+        "name": Inventory::key(&stack.namespace, &stack.name).name,
+        "key": Inventory::cluster_id_key(&cluster.name),
+        "optional": true,
+    });
+    if let Some(all) = main_env_mut(template) {
+        all.push(json!({ "name": variable, "valueFrom": { "configMapKeyRef": source } }));
+    }
+}
+
+pub fn has_variable(set: &Value, variable: &str) -> bool {
+    let container = StatefulSetView(set).template().main_container();
+    container.is_some_and(|container| container.variable(variable).is_some())
+}
+
+/// Returns the seed address, without the port, from `variable` in a StatefulSet's pod template.
+pub fn seed_address<'a>(set: &'a Value, variable: &str) -> Option<&'a str> {
+    let endpoint = StatefulSetView(set).template().main_container()?.variable(variable)?.value()?;
+    Some(endpoint.rsplit_once(':').map_or(endpoint, |(address, _)| address))
+}
+
+/// Returns a copy of a StatefulSet whose members join the cluster through `address`. The port is unchanged.
+#[must_use]
+pub fn with_seed_address(set: &Value, variable: &str, address: &str) -> Value {
+    let mut set = set.clone();
+    let all = main_env_mut(&mut set["spec"]["template"]);
+    for one in all.into_iter().flatten().filter(|it| it["name"] == variable) {
+        let port = one["value"].as_str().and_then(|it| Some(it.rsplit_once(':')?.1.to_owned()));
+        one["value"] = json!(port.map_or(address.to_owned(), |port| format!("{address}:{port}")));
+    }
+    set
+}
+
+/// Returns another member's address for the bootstrap pool to join through, until the database lists all of the pool's members.
+/// Otherwise the pool's first member would bootstrap a second cluster, and its other members would wait for the first.
+///
+/// An existing StatefulSet keeps its temporary address until all voting members are in this pool. A new pool that replaces a pool
+/// removed from the stack joins through a running voter of the old pool.
+pub fn temporary_seed_address(
+    stack: &Stack,
+    observed: &Observed,
+    (cluster, pool): (&Cluster, &Pool),
+    set: &ObjectKey,
+) -> Option<String> {
+    let variable = driver(cluster.engine).info().seed_variable?;
+    let first = members::spec(stack, cluster).seed_host;
+    let own = members::addresses(stack, cluster, pool);
+    if !own.contains(&first) {
+        return None;
+    }
+    let topology = match observed.databases.get(&cluster.name) {
+        Some(DatabaseView::Available(topology)) => Some(topology),
+        _ => None,
+    };
+    let has_fully_joined = |topology: &Topology| {
+        own.iter().all(|address| topology.members.contains_key(address))
+            && topology.voters.keys().all(|address| own.contains(address))
+    };
+    if topology.is_some_and(has_fully_joined) {
+        return None;
+    }
+    match observed.objects.get(set) {
+        Some(live) => {
+            let seed_address = seed_address(&live.value, variable)?;
+            (host(seed_address) != host(&first)).then(|| seed_address.to_owned())
+        }
+        None => {
+            let voters = topology?.voters.iter();
+            let mut others = voters.filter(|(address, _)| !own.contains(*address));
+            others.find(|(_, voter)| voter.state == MemberState::Running).map(|(it, _)| it.clone())
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Chooses how strictly a pool's pods are spread over nodes. The spread is required unless that would keep a pod off
+//! the node that holds its volumes.
+
+pub mod layout;
+pub mod constraints;
+pub mod balance;
+pub mod report;
+
+use std::collections::BTreeMap;
+
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::stack::{Pool, Stack, Tier, TierKind};
+
+use super::storage::{
+    TierHosts, hostname, {self},
+};
+
+/// The `whenUnsatisfiable` value that lets pods share a node.
+const PREFERRED: &str = "ScheduleAnyway";
+
+/// Returns the `whenUnsatisfiable` value of a pool's topology spread constraint.
+pub(super) fn when_unsatisfiable(
+    stack: &Stack,
+    observed: &Observed,
+    (pool, set): (&Pool, &ObjectKey),
+    hosts: &TierHosts,
+) -> &'static str {
+    let is_preferred = is_preferred_already(observed, set)
+        || must_share_nodes(stack, pool, hosts)
+        || volumes_violate_spread(observed, pool, set);
+    if is_preferred { PREFERRED } else { "DoNotSchedule" }
+}
+
+/// True if a live StatefulSet's topology spread constraint is `ScheduleAnyway`. That value is kept, because changing back to
+/// `DoNotSchedule` would restart every pod without moving any.
+fn is_preferred_already(observed: &Observed, set: &ObjectKey) -> bool {
+    let Some(live) = observed.objects.get(set) else { return false };
+    live.as_set().template().spread_policy() == Some(PREFERRED)
+}
+
+/// True if fewer nodes offer all of a pool's local storage tiers than the pool has members. Some members must then share a node,
+/// and `DoNotSchedule` would keep a restarted pod off the node that holds its volumes.
+fn must_share_nodes(stack: &Stack, pool: &Pool, hosts: &TierHosts) -> bool {
+    let is_declared = |tier: &&Tier| matches!(tier.kind, TierKind::Local(_));
+    let tiers = pool.storage().filter_map(|(_, storage)| stack.storage.get(&storage.tier));
+    hosts.fewer_than(pool.nodes as usize, tiers.filter(is_declared)).is_some()
+}
+
+/// True if a pool's volumes are spread too unevenly for `DoNotSchedule`: one node has at least two more members than another.
+/// That happens if a member was replaced while a node was down. Nodes that are down or cordoned count, because they will return.
+fn volumes_violate_spread(observed: &Observed, pool: &Pool, set: &ObjectKey) -> bool {
+    let matches_selector = |node: &LiveObject| {
+        pool.pod.node_selector.iter().all(|(name, value)| node.label(name) == Some(value))
+            && pool.pod.patch.allows_node(&node.value)
+    };
+    let is_eligible = |host: &String| {
+        observed
+            .objects
+            .nodes_named(host)
+            .any(|(key, node)| matches_selector(node) && hostname(key, node) == *host)
+    };
+    let mut members: BTreeMap<String, usize> = BTreeMap::new();
+    // Departing members still count, because a plan cannot both scale in and restart a pool.
+    let live = observed.objects.get(set).and_then(|it| u32::try_from(it.as_set().replicas()?).ok());
+    for ordinal in 0..pool.nodes.max(live.unwrap_or(0)) {
+        let claims =
+            pool.storage().map(|(content, _)| observed.names().claim(set, content, ordinal));
+        let volume_node = claims.filter_map(|it| storage::node_of_claim(observed, &it)).next();
+        let host =
+            volume_node.and_then(|volume_node| storage::resolve_hostname(observed, volume_node));
+        if let Some(host) = host.filter(is_eligible) {
+            *members.entry(host).or_default() += 1;
+        }
+    }
+    let Some(most) = members.values().max().filter(|most| **most > 1) else { return false };
+    let mut nodes = observed.of_kind(Kind::Node).filter(|(_, node)| matches_selector(node));
+    nodes.any(|(key, node)| most - members.get(&hostname(key, node)).unwrap_or(&0) > 1)
+}

@@ -1,0 +1,198 @@
+//! Adds the scheduling rules of the `spread` key to a pool's pod template.
+
+use std::collections::BTreeMap;
+
+use db_engine::drivers::driver;
+use serde_json::{Value, json};
+use tsinfra_model::k8s::object::{
+    ANNOTATION_SPREAD, LABEL_HOSTNAME, LABEL_ZONE, ObjectKey, annotation,
+};
+use tsinfra_model::k8s::views::{PodView, StatefulSetView, containers_mut};
+use tsinfra_model::observed::Observed;
+use tsinfra_model::stack::{Cluster, Pool, Spread};
+
+use super::layout::{PoolLayout, domain, required_rules};
+
+/// The environment variable with the zone of the pod's node.
+const ZONE_VARIABLE: &str = "POD_ZONE";
+
+/// Adds the spread rules to a StatefulSet's manifest, which already has the constraint on host names.
+pub(in crate::desired) fn add(
+    manifest: &mut Value,
+    observed: &Observed,
+    (cluster, pool): (&Cluster, &Pool),
+    set: &ObjectKey,
+) {
+    let selector = manifest["spec"]["selector"].clone();
+    let term = |key: &str| json!({ "topologyKey": key, "labelSelector": selector });
+    let live = live_template(observed, set);
+    let (is_zone_required, shares_nodes) = match cluster.spread {
+        Some(Spread::Zone) => zone_policy(observed, (&cluster.name, set), manifest),
+        _ => (false, false),
+    };
+    let template = &mut manifest["spec"]["template"];
+    // A second topology spread constraint would not do: the scheduler does not score nodes that lack its label.
+    let preference = json!({ "weight": 100, "podAffinityTerm": term(LABEL_ZONE) });
+    // A pool from an earlier tsinfra does not get the preference, because its members would restart.
+    if cluster.spread.is_some()
+        || live.is_none_or(|live| live.preferred_anti_affinity().any(|it| *it == preference))
+    {
+        let terms = &mut template["spec"]["affinity"]["podAntiAffinity"];
+        push(&mut terms["preferredDuringSchedulingIgnoredDuringExecution"], preference);
+    }
+    let Some(spread) = cluster.spread else { return };
+    template["metadata"]["annotations"][ANNOTATION_SPREAD] = json!(spread.as_str());
+    if spread == Spread::Node {
+        let terms = &mut template["spec"]["affinity"]["podAntiAffinity"];
+        push(&mut terms["requiredDuringSchedulingIgnoredDuringExecution"], term(LABEL_HOSTNAME));
+        return;
+    }
+    let constraints = &mut template["spec"]["topologySpreadConstraints"];
+    if shares_nodes && constraints[0]["topologyKey"] == LABEL_HOSTNAME {
+        constraints[0]["whenUnsatisfiable"] = json!(super::PREFERRED);
+    }
+    if is_zone_required {
+        let mut constraint = term(LABEL_ZONE);
+        constraint["maxSkew"] = json!(1);
+        constraint["whenUnsatisfiable"] = json!("DoNotSchedule");
+        constraint["nodeTaintsPolicy"] = json!("Honor");
+        push(constraints, constraint);
+    }
+    let argument = driver(cluster.engine).info().zone_argument;
+    if let Some(argument) = argument.filter(|_| pool.role.stores_data()) {
+        pass_zone(template, argument);
+    }
+}
+
+fn push(list: &mut Value, item: Value) {
+    match list.as_array_mut() {
+        Some(items) => items.push(item),
+        None => *list = json!([item]),
+    }
+}
+
+/// Returns the pod template of the live StatefulSet, or one of its pods if the StatefulSet was deleted.
+fn live_template<'a>(observed: &'a Observed, set: &ObjectKey) -> Option<PodView<'a>> {
+    let template = observed.objects.get(set).map(|live| live.as_set().template());
+    let pod = || {
+        let (key, _) = observed.pods_of(set).next()?;
+        observed.objects.get(key).map(|pod| pod.as_pod())
+    };
+    template.or_else(pod)
+}
+
+/// True if a pool already runs with this value of `spread`.
+pub fn is_applied(observed: &Observed, set: &ObjectKey, spread: Spread) -> bool {
+    let applied = live_template(observed, set).and_then(|it| annotation(it.0, ANNOTATION_SPREAD));
+    applied == Some(spread.as_str())
+}
+
+/// Returns the zone that a pod template's node selector requires.
+pub fn selected_zone(template: PodView<'_>) -> Option<&str> {
+    template.node_selector()?.get(LABEL_ZONE)?.as_str()
+}
+
+/// Decides whether the zone constraint can be required, and whether members must then be allowed to share a node.
+fn zone_policy(
+    observed: &Observed,
+    (cluster, set): (&str, &ObjectKey),
+    manifest: &Value,
+) -> (bool, bool) {
+    let layout = PoolLayout::new(observed, cluster, set, manifest);
+    let live = live_template(observed, set).filter(|_| is_applied(observed, set, Spread::Zone));
+    let was_required = live.is_none_or(|live| {
+        let rules = required_rules(live, manifest["spec"].get("selector"));
+        rules.iter().any(|rule| rule.level == Spread::Zone)
+    });
+    // A plan cannot both scale in and restart a pool, so the rules change only after the scale-in.
+    let replicas = observed.objects.get(set).and_then(|it| it.as_set().replicas());
+    let is_shrinking = live.is_some() && replicas > StatefulSetView(manifest).replicas();
+    if is_shrinking || layout.eligible_nodes().next().is_none() {
+        return (was_required, false);
+    }
+    // Tightening the rules restarts every member, which is worthwhile only if there are members to place.
+    let mut added =
+        layout.members.iter().skip(replicas.and_then(|it| it.try_into().ok()).unwrap_or(0));
+    let places_members = live.is_none() || added.any(|member| member.is_new());
+    let zones = ZoneShares::new(&layout);
+    let is_required = zones.can_be_even() && (was_required || places_members);
+    // Once a volume is in a zone, a free node in another zone can keep its member Pending.
+    let is_relaxed_now = was_required && !is_required;
+    (is_required, (places_members || is_relaxed_now) && zones.needs_shared_nodes())
+}
+
+/// The zones that a pool can use, and the members that their volumes tie to each zone.
+pub struct ZoneShares<'a> {
+    /// The number of eligible nodes in each zone.
+    pub nodes: BTreeMap<&'a str, usize>,
+    /// The number of members that cannot leave each zone. The empty name stands for nodes without a zone label.
+    pub tied: BTreeMap<&'a str, usize>,
+    /// The number of members to distribute.
+    members: usize,
+}
+
+impl<'a> ZoneShares<'a> {
+    pub fn new(layout: &PoolLayout<'a>) -> Self {
+        let (mut nodes, mut tied, mut members) = (BTreeMap::new(), BTreeMap::new(), 0);
+        for zone in layout.eligible_nodes().filter_map(|node| domain(node, Spread::Zone)) {
+            *nodes.entry(zone).or_default() += 1;
+        }
+        for member in &layout.members {
+            let zone = layout.volume_zone(member);
+            if zone.is_none_or(|zone| zone.is_empty() || nodes.contains_key(zone)) {
+                members += 1;
+                zone.into_iter().for_each(|zone| *tied.entry(zone).or_default() += 1);
+            }
+        }
+        Self { nodes, tied, members }
+    }
+
+    /// Returns the number of members that every zone gets, and the number of zones that get one more.
+    pub fn share(&self) -> (usize, usize) {
+        let zones = self.nodes.len().max(1);
+        (self.members / zones, self.members % zones)
+    }
+
+    /// True if the members can be placed so that no zone has two more than another.
+    pub fn can_be_even(&self) -> bool {
+        let (share, larger) = self.share();
+        !self.nodes.is_empty()
+            && !self.tied.contains_key("")
+            && self.tied.values().all(|tied| *tied <= share + 1)
+            && self.tied.values().filter(|tied| **tied > share).count() <= larger
+    }
+
+    /// True if the zones force two members onto one node while another node has fewer. The constraint on nodes must then yield.
+    fn needs_shared_nodes(&self) -> bool {
+        let (share, larger) = self.share();
+        let needed = |zone: &str| share.max(self.tied.get(zone).copied().unwrap_or(0));
+        let has_own_nodes = self.nodes.iter().all(|(zone, nodes)| *nodes >= needed(zone))
+            && self.nodes.values().filter(|nodes| **nodes > share).count() >= larger;
+        let are_alike = self.nodes.values().min() == self.nodes.values().max();
+        !(has_own_nodes || are_alike && self.can_be_even())
+    }
+}
+
+/// Appends `argument` and the zone of the pod's node to the database's command.
+///
+/// The admission plugin `PodTopologyLabels` copies the zone from the node to the pod (on by default since Kubernetes 1.35).
+/// Without the plugin the variable is empty, and the shell omits the argument.
+fn pass_zone(template: &mut Value, argument: &str) {
+    let variable = match selected_zone(PodView(template)) {
+        Some(zone) => json!({ "name": ZONE_VARIABLE, "value": zone }),
+        None => {
+            let path = format!("metadata.labels['{LABEL_ZONE}']");
+            let source = json!({ "fieldRef": { "apiVersion": "v1", "fieldPath": path } });
+            json!({ "name": ZONE_VARIABLE, "valueFrom": source })
+        }
+    };
+    let Some(main) = PodView(template).main_container() else { return };
+    let script = format!("exec \"$@\" ${{{ZONE_VARIABLE}:+\"{argument}${ZONE_VARIABLE}\"}}");
+    let shell = ["/bin/sh", "-c", &script, "sh"].map(Value::from);
+    let command: Value = shell.into_iter().chain(main.command().cloned()).collect();
+    let name = main.0["name"].clone();
+    if let Some(container) = containers_mut(template).find(|it| it["name"] == name) {
+        container["command"] = command;
+        push(&mut container["env"], variable);
+    }
+}

@@ -1,0 +1,174 @@
+//! Decides which crowded members the next plan restarts, and describes crowded members for `plan` and `status`.
+
+use std::collections::BTreeSet;
+
+use db_engine::drivers::driver;
+use db_engine::engine::MemberState;
+use tsinfra_model::k8s::object::{LABEL_ZONE, ObjectKey};
+use tsinfra_model::k8s::views::StatefulSetView;
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::stack::{RequestedOperation, Spread, Stack};
+use tsinfra_model::wording::{count, summarize_names};
+
+use super::balance::{Crowding, may_be_crowded};
+use super::constraints::selected_zone;
+use crate::desired::{Desired, DesiredCluster, DesiredPool};
+
+/// A warning about the placement of one pool's members.
+pub struct SpreadWarning<'a> {
+    pub set: &'a ObjectKey,
+    pub text: String,
+    /// True if a restart would help, or if the stack sets `spread`. Plans omit the other warnings, which could never be cleared.
+    pub is_for_plans: bool,
+}
+
+fn crowding<'a>(
+    desired: &'a Desired,
+    observed: &'a Observed,
+    cluster: &str,
+    pool: &DesiredPool,
+) -> Option<Crowding<'a>> {
+    let manifest = &desired.objects.get(&pool.stateful_set)?.manifest;
+    Crowding::find(observed, cluster, &pool.stateful_set, manifest)
+}
+
+/// True if the Nodes are needed to find out whether members are crowded.
+pub fn needs_nodes(desired: &Desired, observed: &Observed) -> bool {
+    let mut pools = desired.clusters.iter().flat_map(|(name, cluster)| {
+        cluster.pools.iter().map(move |pool| (name, &pool.stateful_set))
+    });
+    pools.any(|(name, set)| {
+        desired.objects.get(set).is_some_and(|it| may_be_crowded(observed, name, set, &it.manifest))
+    })
+}
+
+/// Returns the UIDs of the pods that an apply restarts to restore `spread`.
+pub(in crate::desired) fn pods_to_move(
+    stack: &Stack,
+    desired: &Desired,
+    observed: &Observed,
+) -> BTreeSet<String> {
+    let clusters = desired.clusters.iter().filter(|(name, cluster)| {
+        stack.requested == RequestedOperation::Nothing
+            && stack.clusters.get(*name).is_some_and(|it| it.spread.is_some())
+            && is_settled(desired, observed, name, cluster)
+    });
+    let found = clusters.flat_map(|(name, cluster)| {
+        cluster.pools.iter().filter_map(|pool| crowding(desired, observed, name, pool))
+    });
+    let pods = found.filter(|it| it.is_forced).flat_map(|it| it.moves);
+    pods.filter_map(|pod| Some(observed.objects.get(&pod)?.uid().to_owned())).collect()
+}
+
+/// True if a cluster is healthy and has no other change to its members. Moving members is never urgent, so it comes last.
+fn is_settled(
+    desired: &Desired,
+    observed: &Observed,
+    name: &str,
+    cluster: &DesiredCluster,
+) -> bool {
+    let is_unchanged = |pool: &DesiredPool| {
+        let set = &pool.stateful_set;
+        let both = desired.objects.get(set).zip(observed.objects.get(set));
+        both.is_some_and(|(wanted, live)| {
+            live.is_fully_ready(pool.replicas().into()) && wanted.changed_fields(live).is_empty()
+        }) && observed.pods_of(set).all(|(_, pod)| pod.is_serving())
+            && observed.claims_of(set).all(|(_, claim)| !claim.is_terminating())
+    };
+    let members: usize = cluster.pools.iter().map(|pool| pool.addresses.len()).sum();
+    observed.topology(name).is_some_and(|topology| {
+        topology.members.len() == members
+            && topology.members.values().all(|it| it.state == MemberState::Running)
+    }) && cluster.pools.iter().all(is_unchanged)
+}
+
+/// Returns the warnings about crowded members, and about members whose database does not know their zone.
+pub fn warnings<'a>(
+    stack: &Stack,
+    desired: &'a Desired,
+    observed: &'a Observed,
+) -> Vec<SpreadWarning<'a>> {
+    let mut all = Vec::new();
+    for (name, cluster) in &desired.clusters {
+        let spread = stack.clusters.get(name).and_then(|it| it.spread);
+        for pool in &cluster.pools {
+            let set = &pool.stateful_set;
+            all.extend(crowding(desired, observed, name, pool).map(|it| SpreadWarning {
+                set,
+                text: describe(&it, desired, observed, spread),
+                is_for_plans: !it.moves.is_empty() || spread == Some(it.level),
+            }));
+            let needs_zone = spread == Some(Spread::Zone)
+                && pool.role.stores_data()
+                && driver(cluster.database.engine).info().zone_argument.is_some();
+            let text = needs_zone.then(|| missing_zones(desired, observed, set)).flatten();
+            all.extend(text.map(|text| SpreadWarning { set, text, is_for_plans: true }));
+        }
+    }
+    all
+}
+
+fn describe(
+    crowding: &Crowding<'_>,
+    desired: &Desired,
+    observed: &Observed,
+    spread: Option<Spread>,
+) -> String {
+    let Crowding { level, domain, members, spare, moves, is_forced } = crowding;
+    let members = summarize_names(&members.iter().map(String::as_str).collect::<Vec<_>>());
+    let shared = match level {
+        Spread::Node => format!(
+            "{members} share the Kubernetes node {domain}, so one machine failure stops them together."
+        ),
+        Spread::Zone => {
+            format!("{members} share the zone {domain}, so one zone outage stops them together.")
+        }
+    };
+    let Some((spare, has)) = spare else {
+        return format!("{shared} No eligible node is free. To separate the members, add nodes.");
+    };
+    let has = match has {
+        0 => "no member".to_owned(),
+        has => format!("only {}", count(*has, "member")),
+    };
+    let pods = || moves.iter().filter_map(|pod| observed.objects.get(pod));
+    let names: Vec<&str> = moves.iter().map(|pod| pod.name.as_str()).collect();
+    let prefers_zones = pods().all(|it| it.as_pod().preferred_anti_affinity().next().is_some());
+    let fix = if moves.is_empty() {
+        "No restart would move a member there, because of the members' volumes or scheduling rules. To separate the \
+         members, migrate to a new pool."
+            .to_owned()
+    } else if pods().any(|pod| desired.pods_to_move.contains(pod.uid())) {
+        format!(
+            "To restore the spread, `tsinfra apply STACK` restarts {}.",
+            summarize_names(&names)
+        )
+    } else if spread.is_some() && *is_forced {
+        "An apply restores the spread once all members are running and the cluster has no other changes.".to_owned()
+    } else if *level == Spread::Zone && !prefers_zones {
+        "To separate the members, set `spread = \"zone\"` for the cluster.".to_owned()
+    } else {
+        let commands = names.iter().map(|name| format!("`tsinfra restart STACK {name}`"));
+        format!("To separate the members, run {}.", commands.collect::<Vec<_>>().join(", then "))
+    };
+    let kind = if *level == Spread::Zone { "Zone" } else { "Node" };
+    format!("{shared} {kind} {spare} has {has} of the pool. {fix}")
+}
+
+/// Describes the scheduled pods that got no zone label from Kubernetes, and so cannot pass a zone to the database.
+fn missing_zones(desired: &Desired, observed: &Observed, set: &ObjectKey) -> Option<String> {
+    let template = StatefulSetView(&desired.objects.get(set)?.manifest).template();
+    let lacks_zone =
+        |pod: &LiveObject| pod.as_pod().node_name().is_some() && pod.label(LABEL_ZONE).is_none();
+    let pods = observed.pods_of(set).filter(|(_, pod)| lacks_zone(pod));
+    let names: Vec<&str> = pods.map(|(key, _)| key.name.as_str()).collect();
+    let is_applied = super::constraints::is_applied(observed, set, Spread::Zone);
+    (is_applied && !names.is_empty() && selected_zone(template).is_none()).then(|| {
+        format!(
+            "The database does not know the zones of {}, so it can place several replicas of a range in one zone. \
+             Kubernetes did not copy the label {LABEL_ZONE} from the nodes to the pods. Use Kubernetes 1.35 or \
+             later, or enable the feature gate PodTopologyLabelsAdmission. Then run `tsinfra restart STACK`.",
+            summarize_names(&names)
+        )
+    })
+}

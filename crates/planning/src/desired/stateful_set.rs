@@ -1,0 +1,142 @@
+//! Builds the StatefulSet of a pool.
+
+use std::collections::BTreeMap;
+
+use db_engine::cluster::{ClusterSpec, VolumeContent};
+use db_engine::drivers::driver;
+use serde_json::{Value, json};
+use tsinfra_model::k8s::object::{
+    ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, Kind, ObjectKey, tier_address_annotation,
+};
+use tsinfra_model::observed::Observed;
+use tsinfra_model::stack::addresses::ResourceAddress;
+use tsinfra_model::stack::{Cluster, Pool, Stack, Storage};
+use tsinfra_model::wording::count;
+
+use super::storage::TierHosts;
+use super::{
+    DesiredObject, certificates, labels, members, pending_restart, pod, protection, seed, spread,
+};
+
+pub fn object(
+    stack: &Stack,
+    observed: &Observed,
+    (cluster, pool): (&Cluster, &Pool),
+    hosts: &TierHosts,
+) -> (ObjectKey, DesiredObject) {
+    let names = stack.pool_names(cluster, pool);
+    let key = stack.stateful_set(&cluster.name, &pool.name);
+    let durability = members::durability::for_pool(stack, observed, cluster, &key);
+    let spec = ClusterSpec { durability, ..members::spec(stack, cluster) };
+    let workload = members::workload_for(&spec, stack, cluster, pool);
+    let spread = spread::when_unsatisfiable(stack, observed, (pool, &key), hosts);
+    let mut template = pod::template(stack, cluster, pool, &workload, spread);
+    seed::add_cluster_id(&mut template, stack, cluster);
+    // Kubernetes also stores the account in a second field, and restores `serviceAccountName` from it if that is
+    // merely omitted.
+    const ACCOUNT: &str = ".spec.template.spec.serviceAccountName";
+    let had_account = observed.objects.get(&key).map(|live| live.own_fields(&Value::Null));
+    if had_account.is_some_and(|fields| fields.contains(ACCOUNT))
+        && pool.pod.identity.service_account.is_none()
+    {
+        template["spec"]["serviceAccountName"] = json!("default");
+    }
+    if workload.certificates.is_some() {
+        certificates::mount::annotate(&mut template, stack, observed, (cluster, &key));
+    }
+    pod::capabilities::drop_all(&mut template, observed, &key);
+    let patch_conflicts = pod::patch::apply(&mut template, pool, workload.container);
+    pod::images::redirect(stack, &mut template);
+    let images = Vec::from_iter(pod::images::of_template(&template)).join(", ");
+    let mut manifest = json!({
+        "apiVersion": Kind::StatefulSet.api_version(),
+        "kind": Kind::StatefulSet.as_str(),
+        "metadata": {
+            "name": key.name,
+            "namespace": stack.namespace,
+            "labels": labels::for_pool(stack, cluster, pool),
+            "annotations": annotations(stack, observed, cluster, pool),
+        },
+        "spec": {
+            "replicas": pool.nodes,
+            "serviceName": names.service,
+            // Members may need each other to become ready, so they must start in parallel.
+            "podManagementPolicy": "Parallel",
+            // tsinfra orders restarts itself: a ready pod may not be serving yet, and the leader restarts last.
+            "updateStrategy": { "type": "OnDelete" },
+            // Only tsinfra can verify that a member is drained, so Kubernetes must never delete a PVC.
+            "persistentVolumeClaimRetentionPolicy": {
+                "whenDeleted": "Retain", "whenScaled": "Retain",
+            },
+            "selector": { "matchLabels": names.selector },
+            "volumeClaimTemplates": claims(stack, cluster, pool),
+        },
+    });
+    manifest["spec"]["template"] = template;
+    spread::constraints::add(&mut manifest, observed, (cluster, pool), &key);
+    let volumes = pool.storage().map(|(content, storage)| {
+        let purpose = match content {
+            VolumeContent::Data => "",
+            other => &format!(" for the {}", other.title()),
+        };
+        let tier = stack.tier_address(&storage.tier);
+        format!("{}{purpose} on tier `{}`", storage.size, tier.name())
+    });
+    let summary = format!(
+        "{}, {} each, {images}",
+        count(pool.nodes as usize, workload.title),
+        volumes.collect::<Vec<_>>().join(" and "),
+    );
+    let mut manifest = match seed::temporary_seed_address(stack, observed, (cluster, pool), &key) {
+        Some(other) => {
+            let variable = driver(cluster.engine).info().seed_variable.unwrap_or_default();
+            seed::with_seed_address(&manifest, variable, &other)
+        }
+        None => manifest,
+    };
+    pod::keepalive::add(&mut manifest, observed, cluster, pool, &key);
+    pending_restart::annotate(&mut manifest, observed, cluster, &key);
+    (key, DesiredObject { patch_conflicts, ..DesiredObject::new(manifest, summary) })
+}
+
+/// Returns the StatefulSet annotations that record deletion protection and the current names of a renamed pool or tier. They are
+/// a backup in case the stack's state is lost.
+fn annotations(
+    stack: &Stack,
+    observed: &Observed,
+    cluster: &Cluster,
+    pool: &Pool,
+) -> BTreeMap<&'static str, String> {
+    let protect = protection::is_desired(stack, observed, cluster);
+    let mut annotations = BTreeMap::from([(ANNOTATION_PROTECT, protect.to_string())]);
+    let original = ResourceAddress::pool(&cluster.name, &pool.name);
+    let current = stack.pool_address(&cluster.name, &pool.name);
+    if current != original {
+        annotations.insert(ANNOTATION_CURRENT_ADDRESS, current.to_string());
+    }
+    for (content, storage) in pool.storage() {
+        let tier = stack.tier_address(&storage.tier);
+        if tier.name() != storage.tier {
+            annotations.insert(tier_address_annotation(content), tier.to_string());
+        }
+    }
+    annotations
+}
+
+/// Returns a pool's `volumeClaimTemplates`, starting with the data volume.
+fn claims(stack: &Stack, cluster: &Cluster, pool: &Pool) -> Vec<Value> {
+    let names = stack.pool_names(cluster, pool);
+    let claim = |(content, storage): (VolumeContent, &Storage)| {
+        let class = stack.storage.get(&storage.tier).map(|tier| stack.storage_class(tier));
+        let labels = labels::for_claim(stack, cluster, pool, &storage.tier);
+        json!({
+            "metadata": { "name": names.claim_template(content), "labels": labels },
+            "spec": {
+                "accessModes": ["ReadWriteOnce"],
+                "storageClassName": class,
+                "resources": { "requests": { "storage": storage.size.to_string() } },
+            },
+        })
+    };
+    pool.storage().map(claim).collect()
+}

@@ -1,0 +1,200 @@
+//! The CronJob of unattended runs, with its ServiceAccount and roles.
+//!
+//! The CronJob also stores the stack. One write therefore changes the image, the schedule and the stack together, and makes the
+//! plan of a run in progress stale.
+
+mod approval;
+pub mod role;
+
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use tsinfra_model::inventory::compression;
+use tsinfra_model::k8s::fields::hex;
+use tsinfra_model::k8s::kinds::KindPhase;
+use tsinfra_model::k8s::object::{
+    ANNOTATION_RELEASE, ANNOTATION_STACK_DIGEST, ANNOTATION_STORED_STACK, Kind, ObjectKey,
+};
+use tsinfra_model::names;
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::stack::{Stack, Unattended};
+use tsinfra_model::wording::seconds;
+
+use super::pod::images;
+use super::{DesiredObject, labels};
+
+/// The label of the runs' pods. Its value is the stack's name. The pods have no stack label, so they never count as members.
+pub const LABEL_UNATTENDED: &str = "tsinfra.dev/unattended-of";
+
+/// The environment variable through which a run gets the webhook's URL.
+pub const WEBHOOK_VARIABLE: &str = "TSINFRA_WEBHOOK_URL";
+
+/// Each kind of role, with the kind that grants it.
+pub const BINDINGS: [(Kind, Kind); 2] =
+    [(Kind::Role, Kind::RoleBinding), (Kind::ClusterRole, Kind::ClusterRoleBinding)];
+
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
+const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
+
+/// The longest time of one run. A pod that never starts would otherwise block all later runs. A longer repair continues in the
+/// next run.
+const DEADLINE_SECONDS: u64 = 86_400;
+
+/// Returns the key of the stack's object of an [`KindPhase::Automation`] kind.
+pub fn key(kind: Kind, namespace: &str, stack: &str) -> ObjectKey {
+    let name = match kind.group() {
+        RBAC_GROUP => names::unattended_role_name(namespace, stack),
+        _ => names::unattended_name(stack),
+    };
+    ObjectKey { kind, namespace: kind.is_namespaced().then(|| namespace.to_owned()), name }
+}
+
+pub fn cron_job_key(namespace: &str, stack: &str) -> ObjectKey {
+    key(Kind::CronJob, namespace, stack)
+}
+
+/// Returns the keys of all objects of unattended runs, or none if the stack has no `[unattended]`.
+pub fn keys(stack: &Stack) -> impl Iterator<Item = ObjectKey> {
+    let kinds = Kind::ALL
+        .into_iter()
+        .filter(|it| it.info().phase == KindPhase::Automation && stack.unattended.is_some());
+    kinds.map(|kind| key(kind, &stack.namespace, &stack.name))
+}
+
+pub(super) fn objects(stack: &Stack, observed: &Observed) -> Vec<(ObjectKey, DesiredObject)> {
+    let Some(unattended) = &stack.unattended else { return Vec::new() };
+    let key = |kind: Kind| key(kind, &stack.namespace, &stack.name);
+    let object = |kind: Kind, mut manifest: Value, summary: String| {
+        manifest["apiVersion"] = json!(kind.api_version());
+        manifest["kind"] = json!(kind.as_str());
+        manifest["metadata"]["name"] = json!(key(kind).name);
+        manifest["metadata"]["labels"] = json!(labels::for_stack(stack));
+        if kind.is_namespaced() {
+            manifest["metadata"]["namespace"] = json!(stack.namespace);
+        }
+        (key(kind), DesiredObject::new(manifest, summary))
+    };
+    let account = key(Kind::ServiceAccount).name;
+    let live = observed.objects.get(&key(Kind::CronJob));
+    let mut objects = vec![
+        object(Kind::ServiceAccount, json!({}), "identity of unattended runs".to_owned()),
+        object(
+            Kind::CronJob,
+            cron_job(stack, unattended, &account, live),
+            format!(
+                "runs every {}; allows {}",
+                seconds(unattended.every_seconds),
+                approval::allowed(unattended)
+            ),
+        ),
+    ];
+    for (role, binding) in BINDINGS {
+        let rules = role::rules(stack, role.is_namespaced());
+        let manifest = json!({ "rules": Vec::from_iter(rules.iter().map(role::to_json)) });
+        objects.push(object(role, manifest, role::summary(&rules)));
+        let manifest = json!({
+            "roleRef": { "apiGroup": RBAC_GROUP, "kind": role.as_str(), "name": key(role).name },
+            "subjects": [{ "kind": "ServiceAccount", "namespace": stack.namespace, "name": account }],
+        });
+        objects.push(object(binding, manifest, format!("grants the {role}")));
+    }
+    objects
+}
+
+fn cron_job(
+    stack: &Stack,
+    unattended: &Unattended,
+    account: &str,
+    live: Option<&LiveObject>,
+) -> Value {
+    let text = stack.to_stored();
+    // Compression may give different bytes on different CPUs, which must not look like a change.
+    let unchanged = live.filter(|it| stored_text(it).is_ok_and(|stored| stored == *text));
+    let packed = unchanged.and_then(|it| it.annotation(ANNOTATION_STORED_STACK));
+    let mut container = json!({
+        "name": "tsinfra",
+        "image": images::resolve(stack, &unattended.image),
+        "args": ["unattended", "--name", stack.name, "--namespace", stack.namespace],
+        "resources": { "requests": { "cpu": "50m", "memory": "64Mi" }, "limits": { "cpu": "1", "memory": "1Gi" } },
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "securityContext": {
+            "allowPrivilegeEscalation": false,
+            "readOnlyRootFilesystem": true,
+            "capabilities": { "drop": ["ALL"] },
+        },
+    });
+    if let Some(secret) = &unattended.notify_secret {
+        // A missing Secret must not stop the backups. The run reports it.
+        let source = json!({ "secretKeyRef": { "name": secret, "key": "url", "optional": true } });
+        container["env"] = json!([{ "name": WEBHOOK_VARIABLE, "valueFrom": source }]);
+    }
+    let mut pod = json!({
+        "serviceAccountName": account,
+        "restartPolicy": "Never",
+        "enableServiceLinks": false,
+        "securityContext": { "runAsNonRoot": true, "seccompProfile": { "type": "RuntimeDefault" } },
+        "containers": [container],
+    });
+    if !unattended.pull_secrets.is_empty() {
+        pod["imagePullSecrets"] =
+            unattended.pull_secrets.iter().map(|name| json!({ "name": name })).collect();
+    }
+    // A sidecar would keep the Job from ending.
+    let metadata = json!({
+        "labels": { LABEL_UNATTENDED: stack.name, "sidecar.istio.io/inject": "false" },
+        "annotations": { "linkerd.io/inject": "disabled" },
+    });
+    let packed = packed.map_or_else(|| compression::compress(&text), str::to_owned);
+    let mut annotations = approval::annotations(stack, unattended);
+    annotations.extend([
+        (ANNOTATION_STORED_STACK, packed),
+        (ANNOTATION_STACK_DIGEST, digest(&text)),
+        (ANNOTATION_RELEASE, RELEASE.to_owned()),
+    ]);
+    json!({
+        "metadata": { "annotations": annotations },
+        "spec": {
+            "schedule": unattended.schedule(),
+            // An interval has no local time, and UTC has no clock changes.
+            "timeZone": "Etc/UTC",
+            "concurrencyPolicy": "Forbid",
+            "successfulJobsHistoryLimit": 1,
+            "failedJobsHistoryLimit": 1,
+            "jobTemplate": { "spec": {
+                "backoffLimit": 0,
+                "activeDeadlineSeconds": DEADLINE_SECONDS,
+                "template": { "metadata": metadata, "spec": pod },
+            } },
+        },
+    })
+}
+
+fn digest(text: &str) -> String {
+    hex(&Sha256::digest(text))
+}
+
+fn stored_text(cron_job: &LiveObject) -> Result<String, String> {
+    let bytes = compression::decompress(
+        cron_job.annotation(ANNOTATION_STORED_STACK).ok_or("it is missing")?,
+    )?;
+    String::from_utf8(bytes).map_err(|error| error.to_string())
+}
+
+/// Returns the stack that a CronJob stores, or why this release must not use it.
+pub fn stored_stack(cron_job: &LiveObject) -> Result<Stack, String> {
+    let release = cron_job.annotation(ANNOTATION_RELEASE).unwrap_or("?");
+    if release != RELEASE {
+        return Err(format!(
+            "tsinfra {release} applied the stack, but the image contains tsinfra {RELEASE}. Set `unattended.image` to the \
+             release that you use, and apply"
+        ));
+    }
+    let is_intact =
+        |text: &String| cron_job.annotation(ANNOTATION_STACK_DIGEST) == Some(&digest(text));
+    let text = stored_text(cron_job)
+        .and_then(|it| Some(it).filter(is_intact).ok_or("it was edited".to_owned()));
+    let stack = text.and_then(|text| Stack::from_stored(&text));
+    stack.map_err(|why| {
+        format!("the stack in the CronJob is unreadable: {why}. Apply the stack again")
+    })
+}

@@ -1,0 +1,7 @@
+//! The planner of tsinfra: desired objects, rules and steps.
+//!
+//! The Rust items of this crate are internal. Any release may change or remove them.
+
+pub mod desired;
+pub mod planner;
+pub mod survey;

@@ -1,0 +1,106 @@
+//! The identity and reachability of a cluster's database.
+
+use db_engine::cluster::Role;
+use db_engine::drivers::driver;
+use tsinfra_model::k8s::object::{
+    ANNOTATION_DATABASE, Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey,
+};
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::plan::identity::other_cluster_id;
+use tsinfra_model::plan::step::Expect;
+
+use crate::desired::DesiredCluster;
+use crate::planner::input::PlanInput;
+
+pub fn reported_id<'a>(observed: &'a Observed, cluster: &str) -> Option<&'a str> {
+    observed.topology(cluster).map(|topology| topology.cluster_id.as_str())
+}
+
+/// Returns the cluster ID that the database reported, or else the ID in the state.
+pub fn known_id<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a str> {
+    let reported = reported_id(input.observed, cluster).filter(|id| !id.is_empty());
+    reported.or_else(|| inventory_id(input, cluster))
+}
+
+/// Returns the cluster ID in the state, which is saved once the database first reports it.
+pub fn inventory_id<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a str> {
+    input.observed.stored_cluster_id(cluster)
+}
+
+/// Returns the cluster ID in the state or, if the state was lost, on the PVCs of the seed node.
+pub fn stored_id<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a str> {
+    inventory_id(input, cluster).or_else(|| {
+        let pool = input.desired.clusters.get(cluster)?.seed_pool()?;
+        let seed = input.observed.member(cluster, &pool.stateful_set, 0);
+        seed.claims.iter().find_map(|(_, claim)| claim.annotation(ANNOTATION_DATABASE))
+    })
+}
+
+/// Returns whether the database reports a different cluster ID than the state has. If so, its member list does not
+/// describe this cluster.
+pub fn has_cluster_id_mismatch(input: &PlanInput<'_>, cluster: &str) -> bool {
+    let known = inventory_id(input, cluster);
+    known
+        .zip(reported_id(input.observed, cluster))
+        .is_some_and(|(known, reported)| known != reported)
+}
+
+pub fn live_sets<'a>(
+    input: &PlanInput<'a>,
+) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+    let stack = input.stack;
+    input
+        .observed
+        .of_kind(Kind::StatefulSet)
+        .filter(move |(_, live)| live.label(LABEL_STACK) == Some(&stack.name))
+}
+
+pub fn live_sets_of<'a>(
+    input: &PlanInput<'a>,
+    cluster: &str,
+) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+    let stack = input.stack;
+    input
+        .observed
+        .sets_of(cluster)
+        .filter(move |(_, live)| live.label(LABEL_STACK) == Some(&stack.name))
+}
+
+/// Returns the database ID that a PVC is annotated with, if the ID shows that the PVC holds another database's data.
+pub fn foreign_cluster_id<'a>(input: &PlanInput<'_>, claim: &'a LiveObject) -> Option<&'a str> {
+    let known = known_id(input, claim.label(LABEL_CLUSTER)?)?;
+    other_cluster_id(&claim.value, known)
+}
+
+/// True if a database has responded, or if a pod outside its control pools is able to respond. A database that is only
+/// temporarily unresponsive therefore counts as queryable.
+pub fn is_queryable(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> bool {
+    reported_id(input.observed, name).is_some()
+        || serving_pods(input, cluster).any(|(_, pod)| {
+            pod.is_ready() || driver(cluster.database.engine).info().responds_before_ready
+        })
+}
+
+/// Returns the pods of all pools except control pools.
+fn serving_pods<'a>(
+    input: &PlanInput<'a>,
+    cluster: &'a DesiredCluster,
+) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+    let observed = input.observed;
+    let serving = cluster.pools.iter().filter(|pool| pool.role != Role::Control);
+    serving.flat_map(|pool| observed.pods_of(&pool.stateful_set))
+}
+
+/// Returns the preconditions for restarting non-control pods while their database cannot be queried: all such pods must still be
+/// unready. Once a pod is Ready, the database must be checked before any restart (safety rule 3).
+pub fn expect_still_unready(input: &PlanInput<'_>, set: &ObjectKey) -> Vec<Expect> {
+    let Some((name, cluster, pool)) = input.desired.pool_of(set) else { return Vec::new() };
+    if pool.role == Role::Control || is_queryable(input, name, cluster) {
+        return Vec::new();
+    }
+    let not_ready = |(key, pod): (&ObjectKey, &LiveObject)| Expect::NotReady {
+        object: key.clone(),
+        uid: pod.uid().to_owned(),
+    };
+    serving_pods(input, cluster).map(not_ready).collect()
+}

@@ -1,0 +1,270 @@
+//! The Kubernetes node and the zone of each storage member, including members that are not scheduled yet.
+//!
+//! A pod that is not scheduled has a location only if every node that the scheduler could choose gives the same result.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::cluster::VolumeContent;
+use db_engine::engine::host;
+use db_engine::placement::replica_map::ReplicaMap;
+use db_engine::placement::separation_loss::FailureDomain;
+use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_ZONE, ObjectKey};
+use tsinfra_model::k8s::views::StatefulSetView;
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::stack::{Pool, TierKind};
+
+use crate::desired::{DesiredCluster, DesiredPool, storage};
+use crate::planner::facts::membership::members;
+use crate::planner::facts::objects::nodes;
+use crate::planner::facts::storage::claims;
+use crate::planner::input::PlanInput;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Site<'a> {
+    /// The name of the node or zone. Empty for the zone of a node without a zone label.
+    Named(&'a str),
+    /// A failure domain with no other member of the cluster. This is also assumed for a failed member whose location
+    /// cannot be found, because its replicas may have been fully separated.
+    Alone,
+    Unknown,
+}
+
+type Sites<'a> = [Site<'a>; 2];
+
+#[derive(Clone, Debug, Default)]
+pub struct Locations {
+    /// A numeric ID for each member's node and zone, by member address. Members with equal IDs share that node or zone.
+    numbers: BTreeMap<String, [u32; 2]>,
+    /// The kinds of failure domain (node, zone) that replicas might come to share because a member's location is unknown.
+    pub unknown: BTreeSet<FailureDomain>,
+    /// The unscheduled pods whose future node or zone could affect how far apart replicas are.
+    pub unscheduled: Vec<String>,
+}
+
+impl Locations {
+    /// Returns the locations of the members that a database lists, and of the members that will join its storage pools.
+    pub fn new(
+        input: &PlanInput<'_>,
+        name: &str,
+        cluster: &DesiredCluster,
+        replica_map: &ReplicaMap,
+    ) -> Self {
+        let mut sites: BTreeMap<&String, Sites<'_>> = replica_map
+            .members
+            .iter()
+            .map(|it| (it, listed_member_sites(input, name, it)))
+            .collect();
+        let listed: Vec<Sites<'_>> = sites.values().copied().collect();
+        let unscheduled = add_joining(input, (name, cluster), &mut sites);
+        let all: Vec<Sites<'_>> = sites.values().copied().collect();
+        let is_unknown = |of: &[Sites<'_>], at: usize| of.iter().any(|it| it[at] == Site::Unknown);
+        // If all replicas are in one failure domain, no move can make that worse.
+        let has_nodes = count_domains(&listed, 0) > 1;
+        let has_zones = count_domains(&listed, 1) > 1 || has_nodes && is_unknown(&listed, 1);
+        let matters = [has_nodes && is_unknown(&all, 0), has_zones && is_unknown(&all, 1)];
+        let layout = &replica_map.layout;
+        let is_replicated =
+            layout.replica_count() > layout.group_count() || replica_map.groups.is_empty();
+        let unknown =
+            FailureDomain::ALL.into_iter().zip(matters).filter(|(_, it)| *it && is_replicated);
+        let unknown: BTreeSet<FailureDomain> = unknown.map(|(domain, _)| domain).collect();
+        let is_awaited = |address: &&String| {
+            let mut member_sites = FailureDomain::ALL.iter().zip(sites[*address]);
+            member_sites.any(|(domain, site)| site == Site::Unknown && unknown.contains(domain))
+        };
+        let unscheduled = unscheduled.into_iter().filter(is_awaited);
+        let unscheduled = unscheduled.map(|address| host(address).to_owned()).collect();
+        let zones =
+            if count_domains(&all, 1) > 1 { number_sites(&all, 1) } else { vec![0; all.len()] };
+        let numbers = number_sites(&all, 0).into_iter().zip(zones).map(<[u32; 2]>::from);
+        Self { numbers: sites.into_keys().cloned().zip(numbers).collect(), unknown, unscheduled }
+    }
+
+    /// Returns numeric IDs for a member's node and zone. Members with equal IDs share that node or zone.
+    pub fn numbers(&self, address: &str) -> Option<[u32; 2]> {
+        self.numbers.get(address).copied()
+    }
+}
+
+/// Counts the distinct known nodes (`at` = 0) or zones (`at` = 1). A node without a zone label adds no zone: it may be in any.
+fn count_domains(sites: &[Sites<'_>], at: usize) -> usize {
+    let named = sites.iter().filter(|it| matches!(it[at], Site::Named(name) if !name.is_empty()));
+    let named: BTreeSet<Site<'_>> = named.map(|it| it[at]).collect();
+    named.len() + sites.iter().filter(|it| it[at] == Site::Alone).count()
+}
+
+/// Gives each member's node or zone a numeric ID. Unnamed locations get unique IDs, except that all unknown zones share one.
+fn number_sites<'a>(sites: &[Sites<'a>], at: usize) -> Vec<u32> {
+    let mut first: BTreeMap<Site<'_>, u32> = BTreeMap::new();
+    let number = |(place, sites): (u32, &Sites<'a>)| match sites[at] {
+        Site::Alone => place,
+        Site::Unknown if at == 0 => place,
+        site => *first.entry(site).or_insert(place),
+    };
+    (0..).zip(sites).map(number).collect()
+}
+
+/// Returns the node and zone of a member that the database lists. For a failed member, returns where its replicas were.
+fn listed_member_sites<'a>(input: &PlanInput<'a>, cluster: &str, address: &str) -> Sites<'a> {
+    let pod = ObjectKey::namespaced(Kind::Pod, &input.stack.namespace, host(address));
+    let pool =
+        names::set_of_pod(&pod).and_then(|set| input.desired.pool_of(&set)).map(|(_, _, it)| it);
+    let has_new_volumes = || {
+        let topology = input.observed.topology(cluster)?;
+        let member = (names::ordinal(&pod)?, topology.members.get(address)?);
+        Some(claims::has_new_volumes(input.observed, pool?, member))
+    };
+    let node = node_of(input, &pod).filter(|_| has_new_volumes() != Some(true));
+    let found = node.map(|node| on_node(input, node));
+    if let Some(sites) = found.filter(|[_, zone]| *zone != Site::Unknown) {
+        return sites;
+    }
+    let declared = pool.and_then(|pool| declared(input, cluster, pool));
+    let [only, zone] = match declared {
+        Some(declared) => common_sites(declared, nodes_for(input, declared)),
+        None => [Site::Unknown; 2],
+    };
+    let or_alone = |site| if site == Site::Unknown { Site::Alone } else { site };
+    let has_nodes = input.observed.of_kind(Kind::Node).next().is_some();
+    let has_zones = || input.observed.of_kind(Kind::Node).any(|(_, it)| !zone_of(it).is_empty());
+    let zone = match zone {
+        Site::Unknown if has_nodes && has_zones() => Site::Alone,
+        Site::Unknown if has_nodes => Site::Named(""),
+        zone => zone,
+    };
+    [found.map_or_else(|| or_alone(only), |[node, _]| node), zone]
+}
+
+/// Adds to `sites` the node and zone of each member that will join a storage pool. Returns the members that are unscheduled.
+fn add_joining<'a>(
+    input: &PlanInput<'a>,
+    (name, cluster): (&str, &'a DesiredCluster),
+    sites: &mut BTreeMap<&'a String, Sites<'a>>,
+) -> Vec<&'a String> {
+    let mut waiting: Vec<(&DesiredPool, &Pool, Vec<&String>)> = Vec::new();
+    for pool in cluster.pools.iter().filter(|pool| pool.role.stores_data()) {
+        let mut unscheduled = Vec::new();
+        for address in &pool.addresses {
+            if sites.contains_key(address) {
+                continue;
+            }
+            match node_of(input, &members::pod_at(pool, address)) {
+                Some(node) => drop(sites.insert(address, on_node(input, node))),
+                None => unscheduled.push(address),
+            }
+        }
+        let declared = declared(input, name, pool).filter(|_| !unscheduled.is_empty());
+        waiting.extend(declared.map(|declared| (pool, declared, unscheduled)));
+    }
+    if waiting.is_empty() {
+        return Vec::new();
+    }
+    let compute_members = cluster.pools.iter().filter(|pool| !pool.role.stores_data());
+    let compute_members: BTreeSet<&String> =
+        compute_members.flat_map(|pool| &pool.addresses).collect();
+    let storage_members = sites.iter().filter(|(address, _)| !compute_members.contains(*address));
+    let occupied: BTreeSet<Site<'_>> = storage_members.map(|(_, [node, _])| *node).collect();
+    for (pool, declared, addresses) in &waiting {
+        let taken = nodes_excluded_by_spread(input, (pool, declared), addresses.len());
+        let candidates = || {
+            nodes_for(input, declared).filter(|(key, node)| {
+                nodes::accepts_pods(node, &declared.pod)
+                    && taken.as_ref().is_none_or(|taken| !taken.contains(key.name.as_str()))
+            })
+        };
+        let is_shared = |(key, node): (&ObjectKey, &LiveObject)| {
+            let mut others =
+                waiting.iter().filter(|(other, _, _)| other.stateful_set != pool.stateful_set);
+            occupied.contains(&Site::Named(&key.name))
+                || others.any(|(_, other, _)| nodes::accepts_pods(node, &other.pod))
+        };
+        let [mut node, zone] = common_sites(declared, candidates());
+        let has_own_node = taken.is_some() && candidates().next().is_some();
+        if node == Site::Unknown && has_own_node && !candidates().any(is_shared) {
+            node = Site::Alone;
+        }
+        sites.extend(addresses.iter().map(|address| (*address, [node, zone])));
+    }
+    waiting.into_iter().flat_map(|(_, _, addresses)| addresses).collect()
+}
+
+/// Returns the nodes that a pool's new pods cannot use because they already run a pod of the pool. `None` unless the topology
+/// spread constraint is `DoNotSchedule` and enough unoccupied nodes exist.
+fn nodes_excluded_by_spread<'a>(
+    input: &PlanInput<'a>,
+    (pool, declared): (&DesiredPool, &Pool),
+    new: usize,
+) -> Option<BTreeSet<&'a str>> {
+    let manifest = &input.desired.objects.get(&pool.stateful_set)?.manifest;
+    let is_required = StatefulSetView(manifest).template().spread_constraints().any(|it| {
+        it["topologyKey"] == LABEL_HOSTNAME && it["whenUnsatisfiable"] == "DoNotSchedule"
+    });
+    let pods = (0..pool.replicas()).map(|ordinal| names::pod(&pool.stateful_set, ordinal));
+    let taken: BTreeSet<&str> =
+        pods.filter_map(|pod| input.observed.objects.get(&pod)?.as_pod().node_name()).collect();
+    let free = input.observed.of_kind(Kind::Node).filter(|(key, node)| {
+        !taken.contains(key.name.as_str()) && nodes::accepts_pods(node, &declared.pod)
+    });
+    (is_required && free.take(new).count() == new).then_some(taken)
+}
+
+/// Returns the nodes that match a pool's node selector and have a volume of its tier, possibly with duplicates.
+fn nodes_for<'a>(
+    input: &PlanInput<'a>,
+    pool: &'a Pool,
+) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+    let observed = input.observed;
+    let (volumes, labels) = match input.stack.storage.get(&pool.data.tier).map(|it| &it.kind) {
+        Some(TierKind::Local(volumes)) => (Some(volumes), None),
+        Some(TierKind::LocalOnNodes { labels, .. }) => (None, Some(labels)),
+        _ => (None, None),
+    };
+    let named = volumes.into_iter().flatten().flat_map(|it| observed.objects.nodes_named(&it.node));
+    let all = observed.of_kind(Kind::Node).take_while(move |_| volumes.is_none());
+    named.chain(all).filter(move |(_, node)| {
+        let mut required = pool.pod.node_selector.iter().chain(labels.into_iter().flatten());
+        required.all(|(name, value)| node.label(name) == Some(value))
+    })
+}
+
+/// Returns the node and the zone that all candidate `nodes` have in common, or `Unknown`. A zone in the node selector wins.
+fn common_sites<'a>(
+    pool: &'a Pool,
+    nodes: impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)>,
+) -> Sites<'a> {
+    let same = |one, other| if one == other { one } else { Site::Unknown };
+    let [node, zone] = nodes
+        .map(|(key, node)| [Site::Named(&key.name), Site::Named(zone_of(node))])
+        .reduce(|one, other| [same(one[0], other[0]), same(one[1], other[1])])
+        .unwrap_or([Site::Unknown; 2]);
+    [node, pool.pod.node_selector.get(LABEL_ZONE).map_or(zone, |zone| Site::Named(zone))]
+}
+
+/// Returns the node of a pod, or else the node of its data volume.
+fn node_of<'a>(input: &PlanInput<'a>, pod: &ObjectKey) -> Option<&'a str> {
+    let scheduled = input.observed.objects.get(pod).and_then(|it| it.as_pod().node_name());
+    scheduled.or_else(|| {
+        let claim = input.stack.names.claim(
+            &names::set_of_pod(pod)?,
+            VolumeContent::Data,
+            names::ordinal(pod)?,
+        );
+        let name = storage::node_of_claim(input.observed, &claim)?;
+        let node = input.observed.objects.nodes_named(name).next();
+        Some(node.map_or(name, |(key, _)| &key.name))
+    })
+}
+
+fn on_node<'a>(input: &PlanInput<'a>, node: &'a str) -> Sites<'a> {
+    let live = input.observed.objects.get(&ObjectKey::cluster_scoped(Kind::Node, node));
+    [Site::Named(node), live.map_or(Site::Unknown, |live| Site::Named(zone_of(live)))]
+}
+
+fn zone_of(node: &LiveObject) -> &str {
+    node.label(LABEL_ZONE).unwrap_or_default()
+}
+
+fn declared<'a>(input: &PlanInput<'a>, cluster: &str, pool: &DesiredPool) -> Option<&'a Pool> {
+    input.stack.clusters.get(cluster)?.pools.get(&pool.name)
+}

@@ -1,0 +1,281 @@
+//! The placement of region replicas, and how joining and leaving members affect it.
+
+pub mod future_groups;
+pub mod forecast;
+pub mod layout;
+pub mod moves;
+pub mod partial;
+pub mod after_migrations;
+pub mod separation;
+pub mod shares;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use db_engine::cluster::{EngineKind, ScaleOut};
+use db_engine::drivers::driver;
+use db_engine::engine::{MemberState, TopologyMember, host};
+use db_engine::placement::evacuate::{
+    EvacuationError, {self},
+};
+use db_engine::placement::fill::{
+    PlacementGoal, {self},
+};
+use db_engine::placement::layout::{Layout, LayoutMember, MoveRole};
+use db_engine::placement::replica_map::ReplicaMap;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::names;
+use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::region_impact::RegionImpact;
+use tsinfra_model::plan::region_impact::leaders::LeaderCounts;
+use tsinfra_model::stack::Stack;
+
+use crate::desired::{Desired, DesiredCluster, DesiredPool, members};
+use crate::planner::facts::databases::locations::Locations;
+use crate::planner::facts::databases::regions::future_groups::FutureGroups;
+use crate::planner::facts::databases::regions::moves::{
+    schedule, schedule_sequentially, summarize_moves,
+};
+use crate::planner::facts::databases::regions::shares::{PlannedMoves, balance_goal};
+use crate::planner::facts::membership::{residents, retired_pools};
+use crate::planner::facts::storage::expansion;
+use crate::planner::input::PlanInput;
+
+/// How far a member's data may deviate from its fair share and still count as balanced, in thousandths.
+pub const TOLERANCE: u32 = 100;
+
+/// Returns the clusters whose replica locations must be read, because regions may move or a failed member may be replaced.
+pub fn clusters_needing_replica_map(
+    stack: &Stack,
+    desired: &Desired,
+    observed: &Observed,
+) -> BTreeSet<String> {
+    let has_failed =
+        |member: &TopologyMember| member.state == MemberState::Unknown && member.regions > 0;
+    let needs_replica_map = |(name, cluster): &(&String, &DesiredCluster)| {
+        let Some(reported) = observed.topology(name) else {
+            return false;
+        };
+        may_move((stack, desired, observed), name, cluster)
+            || separation::required_domain(stack, name).is_some()
+                && separation::movable_replicas(observed, cluster).is_some()
+            || driver(cluster.database.engine).info().can_move_groups
+                && reported.members.values().any(has_failed)
+    };
+    desired.clusters.iter().filter(needs_replica_map).map(|(name, _)| name.clone()).collect()
+}
+
+/// True if a cluster's regions may move, because its storage members change or must be rebalanced or emptied.
+pub fn may_move(
+    (stack, desired, observed): (&Stack, &Desired, &Observed),
+    name: &str,
+    cluster: &DesiredCluster,
+) -> bool {
+    let is_resized = |pool: &DesiredPool| {
+        let live =
+            observed.objects.get(&pool.stateful_set).and_then(|live| live.as_set().replicas());
+        pool.role.stores_data() && live.unwrap_or(0) != i64::from(pool.replicas())
+    };
+    // A removed pool still holds its replicas if its StatefulSet was deleted first.
+    let retires_pool = |name: &str| {
+        let pods = observed.objects.of_cluster(name).filter(|(key, _)| key.kind == Kind::Pod);
+        let mut sets = pods.filter_map(|(key, _)| names::set_of_pod(key));
+        observed.sets_of(name).any(|(key, _)| desired.pool_of(key).is_none())
+            || sets.any(|set| desired.pool_of(&set).is_none())
+    };
+    let rebalances = |name: &str| {
+        let pools = stack.clusters.get(name).into_iter().flat_map(|cluster| cluster.pools.values());
+        pools.into_iter().any(|pool| pool.scale_out != ScaleOut::None)
+    };
+    let empties_members = |name: &str, cluster: &DesiredCluster| {
+        let Some(reported) = observed.topology(name) else {
+            return false;
+        };
+        let mut pools = cluster.pools.iter().filter(|pool| !pool.role.stores_data());
+        pools.any(|pool| {
+            let listed_members =
+                pool.addresses.iter().filter_map(|address| reported.members.get(address));
+            listed_members.into_iter().any(|member| member.regions > 0)
+        })
+    };
+    cluster.pools.iter().any(is_resized)
+        || retires_pool(name)
+        || stack.requested.vacated_node().is_some()
+        || rebalances(name)
+        || empties_members(name, cluster)
+}
+
+/// The address and data volume size of a joining storage member.
+type NewMember = (String, u64);
+
+/// Returns the joining storage members and the indexes of the leaving members. A member is leaving if its address
+/// belongs to a pool that no longer includes it.
+fn membership_changes(
+    input: &PlanInput<'_>,
+    name: &str,
+    cluster: &DesiredCluster,
+    replica_map: &ReplicaMap,
+) -> (Vec<NewMember>, BTreeSet<u32>) {
+    let retired = retired_pools::pools(input, name, cluster);
+    let pools = || cluster.pools.iter().chain(&retired).filter(|pool| pool.role.stores_data());
+    let wanted: BTreeSet<&String> = pools().flat_map(|pool| &pool.addresses).collect();
+    let listed: BTreeSet<&String> = replica_map.members.iter().collect();
+    let size = |pool: &DesiredPool| {
+        let set = input.desired.objects.get(&pool.stateful_set);
+        set.map_or(0, |set| expansion::data_bytes(input, &set.manifest))
+    };
+    let joins = |pool: &DesiredPool| {
+        let new = pool.addresses.iter().filter(|it| !listed.contains(it)).cloned();
+        new.zip(std::iter::repeat(size(pool))).collect::<Vec<NewMember>>()
+    };
+    let mut joining: Vec<NewMember> = pools().flat_map(joins).collect();
+    joining.sort_by_key(|(address, _)| names::ordinal_of(address));
+    let belongs_to_pool = |address: &str| {
+        let ordinal_in_set = |set: &ObjectKey| {
+            let ordinal = names::ordinal_in(set, host(address))?;
+            (members::address(input.stack, &set.name, ordinal) == address).then_some(())
+        };
+        pools().any(|pool| ordinal_in_set(&pool.stateful_set).is_some())
+    };
+    let moved = residents::next_move(input).map(|it| it.member.address);
+    let is_surplus = |address: &String| {
+        !wanted.contains(address) && belongs_to_pool(address) || moved == Some(address)
+    };
+    let departing = (0..).zip(&replica_map.members).filter(|(_, address)| is_surplus(address));
+    (joining, departing.map(|(index, _)| index).collect())
+}
+
+/// The inputs for planning a cluster's region moves: the current replica placement and the members that will join.
+#[derive(Clone, Copy)]
+pub struct RegionContext<'a> {
+    pub input: &'a PlanInput<'a>,
+    pub(crate) cluster: &'a str,
+    pub(crate) engine: EngineKind,
+    /// The current members and their replicas.
+    pub replica_map: &'a ReplicaMap,
+    pub joining: &'a [NewMember],
+    /// The node and zone of each current or joining member.
+    pub locations: &'a Locations,
+    /// The region groups that databases will create as more data is written. Rebalancing reserves space for these groups.
+    pub future_groups: &'a [FutureGroups],
+    /// True if tsinfra chooses the member that receives each moved replica, and false if the database chooses.
+    pub chooses_targets: bool,
+}
+
+impl RegionContext<'_> {
+    /// Returns the layout of the current and joining members and their replicas.
+    pub fn layout(&self) -> Layout {
+        let mut layout = layout::build(self.input, self.replica_map, self.joining, self.locations);
+        let cluster = self.input.desired.clusters.get(self.cluster).into_iter();
+        let compute_members =
+            cluster.flat_map(|it| &it.pools).filter(|pool| !pool.role.stores_data());
+        let compute_members: BTreeSet<&String> =
+            compute_members.flat_map(|pool| &pool.addresses).collect();
+        let members = (0..)
+            .zip(&self.replica_map.members)
+            .filter(|(_, address)| compute_members.contains(address));
+        members.for_each(|(index, _)| layout.set_move_role(index, MoveRole::Draining));
+        layout
+    }
+
+    /// Returns the address of the member at an index of the layout.
+    pub fn address(&self, index: u32) -> Option<&String> {
+        let coming = self.joining.iter().map(|(address, _)| address);
+        self.replica_map.members.iter().chain(coming).nth(index as usize)
+    }
+
+    /// Returns a member's pod name. A joining member is called "new member N" instead if the database chooses the move targets.
+    pub fn name(&self, index: u32) -> String {
+        let new = (index as usize + 1).saturating_sub(self.replica_map.members.len());
+        let address = self.address(index).filter(|_| new == 0 || self.chooses_targets);
+        address.map_or_else(|| format!("new member {new}"), |address| host(address).to_owned())
+    }
+}
+
+/// Returns a `RegionImpact` with the current, joining and leaving members, but no forecast or moves.
+pub fn base_impact(context: &RegionContext<'_>, departing: &BTreeSet<u32>) -> RegionImpact {
+    let layout = &context.replica_map.layout;
+    let (on_one_node, in_one_zone) = layout::count_colocated(&context.layout());
+    let holders: BTreeSet<usize> = layout.all_holders().iter().map(|it| *it as usize).collect();
+    let topology = context.input.observed.topology(context.cluster);
+    // Count leaving members, which still hold replicas, but not empty compute members.
+    let is_compute_member = |index: usize| {
+        topology.is_some_and(|it| it.compute_members.contains(&context.replica_map.members[index]))
+    };
+    let stores = |(index, member): &(usize, &LayoutMember)| {
+        member.move_role != MoveRole::Frozen
+            && (holders.contains(index) || !is_compute_member(*index))
+    };
+    let storage_members = layout.members().iter().enumerate().filter(stores);
+    RegionImpact {
+        cluster: context.input.stack.cluster_address(context.cluster).name().to_owned(),
+        engine: context.engine,
+        groups: count(layout.group_count()),
+        replicas: count(layout.replica_count()),
+        bytes: context.replica_map.has_sizes.then_some(layout.total_bytes()),
+        members: count(storage_members.count()),
+        joining: count(context.joining.len()),
+        departing: departing.iter().map(|it| context.name(*it)).collect(),
+        on_one_node,
+        in_one_zone,
+        leaders: topology.and_then(LeaderCounts::from_topology),
+        forecast: None,
+        moving: None,
+        separates: false,
+    }
+}
+
+/// Returns the effect of joining and leaving members on a cluster's regions, and the moves that drain the leaving
+/// members.
+pub fn impact(
+    context: &RegionContext<'_>,
+    departing: &BTreeSet<u32>,
+) -> Result<(RegionImpact, Option<PlannedMoves>), EvacuationError> {
+    let (engine, mut impact) = (driver(context.engine), base_impact(context, departing));
+    // New members join before any member leaves.
+    let mut layout = context.layout();
+    if departing.is_empty() {
+        impact.forecast = forecast::growth_forecast(context.replica_map, &layout);
+        // Report reasons and sizes with the same replica sizes that rebalancing uses.
+        layout = layout.with_uniform_sizes().unwrap_or(layout);
+        let wanted = balance_goal(&layout, TOLERANCE);
+        impact.moving = fill::fill(&layout, wanted).ok().map(|found| {
+            let ordered = schedule(&layout, &found.moves, 1);
+            summarize_moves(context, &layout, wanted, (&found, &ordered))
+        });
+        return Ok((impact, None));
+    }
+    departing.iter().for_each(|member| layout.set_move_role(*member, MoveRole::Draining));
+    let (found, apart) = evacuate::evacuate_with_widest_separation(&layout, TOLERANCE)?;
+    let wanted = PlacementGoal { separation: apart, tolerance: TOLERANCE };
+    let ordered = match engine.info().max_concurrent_moves.filter(|_| context.chooses_targets) {
+        Some(at_once) => schedule(&layout, &found.moves, at_once),
+        None => schedule_sequentially(&found.moves),
+    };
+    impact.moving = Some(summarize_moves(context, &layout, wanted, (&found, &ordered)));
+    Ok((impact, Some(PlannedMoves { layout, goal: wanted, outcome: found })))
+}
+
+pub fn count(number: usize) -> u64 {
+    u64::try_from(number).unwrap_or(u64::MAX)
+}
+
+/// True if a cluster's engine lets tsinfra choose which members receive the replicas of leaving members.
+pub fn can_choose_targets(input: &PlanInput<'_>, name: &str) -> bool {
+    let declared = input.stack.clusters.get(name);
+    declared.is_some_and(|cluster| driver(cluster.engine).info().can_move_groups)
+}
+
+/// Returns the replica layout after running migrations finish, the joining members, and the indexes of the leaving
+/// members.
+pub fn expected_layout<'a>(
+    input: &PlanInput<'_>,
+    (name, cluster): (&str, &DesiredCluster),
+    replica_map: &'a ReplicaMap,
+) -> (Cow<'a, ReplicaMap>, Vec<NewMember>, BTreeSet<u32>) {
+    let (joining, departing) = membership_changes(input, name, cluster, replica_map);
+    let cluster = input.model.cluster(name);
+    let after_migrations = cluster.and_then(|it| {
+        after_migrations::predict_replica_map(it.declared, replica_map, it.topology?, &departing)
+    });
+    (after_migrations.map_or(Cow::Borrowed(replica_map), Cow::Owned), joining, departing)
+}

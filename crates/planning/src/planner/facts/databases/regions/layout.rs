@@ -1,0 +1,81 @@
+//! Builds the input of replica placement: each member's node, zone and capacity.
+
+use db_engine::cluster::VolumeContent;
+use db_engine::placement::layout::Layout;
+use db_engine::placement::replica_map::ReplicaMap;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::actions::expansion::bytes;
+
+use crate::planner::facts::databases::locations::Locations;
+use crate::planner::input::PlanInput;
+
+/// The share of a volume that replicas must not use, in thousandths. IoTDB rejects writes when only 5% is free
+/// (`disk_space_warning_threshold`). Another 5% is for its log, and for files that it rewrites before deleting the
+/// originals.
+const RESERVED_PER_MILLE: u64 = 100;
+
+/// Returns the layout of the current and joining members, each with its node, zone and capacity.
+pub fn build(
+    input: &PlanInput<'_>,
+    replica_map: &ReplicaMap,
+    joining: &[(String, u64)],
+    locations: &Locations,
+) -> Layout {
+    let namespace = &input.stack.namespace;
+    let mut layout =
+        replica_map.layout.with_new_members(u32::try_from(joining.len()).unwrap_or(u32::MAX));
+    let addresses = replica_map.members.iter().chain(joining.iter().map(|(address, _)| address));
+    for (index, address) in (0..).zip(addresses) {
+        if let Some([node, zone]) = locations.numbers(address) {
+            layout.set_location(index, node, zone);
+        }
+    }
+    // Without sizes, the layout counts replicas, and a disk's capacity cannot be expressed in that unit.
+    if replica_map.has_sizes {
+        let size = |address: &String| {
+            let (set, ordinal) = names::split_address(address)?;
+            let set = ObjectKey::namespaced(Kind::StatefulSet, namespace, set.to_owned());
+            let claim = input.stack.names.claim(&set, VolumeContent::Data, ordinal);
+            input.observed.objects.get(&claim).map(pvc_bytes)
+        };
+        let sizes = replica_map.members.iter().map(|address| size(address).unwrap_or(0));
+        for (index, size) in (0..).zip(sizes.chain(joining.iter().map(|(_, size)| *size))) {
+            layout.set_capacity(index, usable_bytes(size));
+        }
+    }
+    layout
+}
+
+/// Returns two counts of replicated region groups: those with all replicas on one node, and the remaining groups with all
+/// replicas in one zone. The second count is zero if the cluster has only one zone.
+pub fn count_colocated(layout: &Layout) -> (u64, u64) {
+    let members = layout.members();
+    let has_zones = members.iter().any(|it| it.zone != members[0].zone);
+    let (mut on_node, mut in_zone) = (0, 0);
+    for group in layout.groups() {
+        let [first, rest @ ..] = layout.holders(group) else { continue };
+        let first = layout.member(*first);
+        if rest.is_empty() {
+            continue;
+        }
+        if rest.iter().all(|it| layout.member(*it).host == first.host) {
+            on_node += 1;
+        } else if has_zones && rest.iter().all(|it| layout.member(*it).zone == first.zone) {
+            in_zone += 1;
+        }
+    }
+    (on_node, in_zone)
+}
+
+/// Returns the capacity of a PVC in bytes, or its request if it is unbound.
+fn pvc_bytes(claim: &LiveObject) -> u64 {
+    let size = claim.as_claim().capacity();
+    size.or_else(|| claim.as_claim().request()).map_or(0, bytes)
+}
+
+/// Returns the usable bytes of a volume, or `u64::MAX` if its size is unknown.
+fn usable_bytes(size: u64) -> u64 {
+    if size == 0 { u64::MAX } else { size - size / 1000 * RESERVED_PER_MILLE }
+}

@@ -1,0 +1,90 @@
+//! Schedules replica moves in rounds and describes them for the plan.
+
+use db_engine::drivers::driver;
+use db_engine::placement::ReplicaMove;
+use db_engine::placement::certificate::Optimality;
+use db_engine::placement::estimate::{Speed, SpeedSource, for_rounds};
+use db_engine::placement::explain::MoveExplainer;
+use db_engine::placement::fill::{PlacementGoal, PlacementOutcome};
+use db_engine::placement::layout::Layout;
+use db_engine::placement::rounds::{Rounds, TransferLimits, rounds};
+use tsinfra_model::plan::region_impact::{MoveSummary, RegionMove};
+
+use crate::planner::facts::databases::regions::{RegionContext, count};
+use crate::planner::facts::membership::durations::migration_speed;
+
+/// Schedules moves in rounds, with up to `at_once` concurrent transfers per member.
+pub fn schedule(layout: &Layout, moves: &[ReplicaMove], at_once: u32) -> Rounds {
+    let (at_once, room): (Vec<u32>, Vec<u64>) =
+        layout.members().iter().map(|member| (at_once, member.capacity)).unzip();
+    let limits = TransferLimits { per_member: &at_once, overall: None, free_bytes: &room };
+    rounds(moves, &limits).unwrap_or_else(|_| {
+        // Some members are so full that they must send before they can receive. One move per round is the upper bound.
+        let (rounds, bound) = ((0..moves.len()).map(|it| vec![it]).collect(), 1);
+        Rounds { rounds, bound }
+    })
+}
+
+/// Schedules the moves off leaving members. Members drain one at a time, with one transfer at a time.
+pub fn schedule_sequentially(moves: &[ReplicaMove]) -> Rounds {
+    let mut order: Vec<usize> = (0..moves.len()).collect();
+    order.sort_by_key(|index| std::cmp::Reverse(moves[*index].from));
+    Rounds { rounds: order.into_iter().map(|index| vec![index]).collect(), bound: moves.len() }
+}
+
+pub fn summarize_moves(
+    context: &RegionContext<'_>,
+    layout: &Layout,
+    wanted: PlacementGoal,
+    (outcome, schedule): (&PlacementOutcome, &Rounds),
+) -> MoveSummary {
+    let replica_map = context.replica_map;
+    let mut round_of = vec![0; outcome.moves.len()];
+    for (round, moves) in schedule.rounds.iter().enumerate() {
+        moves.iter().for_each(|index| round_of[*index] = count(round));
+    }
+    let reasons = MoveExplainer::new(layout, wanted, &outcome.moves);
+    let words = driver(context.engine).info().terms;
+    let region = |group: u32| replica_map.groups.get(group as usize).copied().unwrap_or(-1);
+    let group_name = |group: u32| format!("{} {}", words.id_prefix, region(group));
+    let describe = |(one, round): (&ReplicaMove, &u64)| {
+        let because = reasons.explain(*one).line(|it| context.name(it), group_name);
+        RegionMove {
+            region: region(one.group),
+            from: context.name(one.from),
+            to: context.name(one.to),
+            bytes: if replica_map.has_sizes { one.bytes } else { 0 },
+            round: *round,
+            because,
+        }
+    };
+    let speed = migration_speed(context.input, context.cluster);
+    let pace = Speed::new(
+        SpeedSource::Assumed,
+        speed,
+        None,
+        driver(context.engine).info().empty_move_duration,
+    );
+    let certificate = &outcome.certificate;
+    MoveSummary {
+        moves: outcome.moves.iter().zip(&round_of).map(describe).collect(),
+        moved: certificate.moved,
+        bound: certificate.bound,
+        fullest: certificate.fullest,
+        emptiest: certificate.emptiest,
+        members_out_of_bounds: count(certificate.outside.len()),
+        is_minimal: certificate.outside.is_empty()
+            && (certificate.moved == certificate.bound || certificate.proof == Optimality::Optimal),
+        obstacle: certificate
+            .obstacle
+            .as_ref()
+            .map(|it| it.describe(|index| context.name(index), group_name)),
+        rounds: count(schedule.rounds.len()),
+        rounds_bound: count(schedule.bound),
+        seconds: pace.ok().filter(|_| replica_map.has_sizes).map(|speed| {
+            let seconds = for_rounds(&outcome.moves, schedule, &speed).seconds;
+            (seconds.low, seconds.high)
+        }),
+        speed,
+    }
+}

@@ -1,0 +1,105 @@
+//! Facts about asynchronous replication: the lag between each pair of replicas, and the members that stopped uncleanly.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::engine::host;
+use db_engine::replication::{LinkState, links};
+use tsinfra_model::inventory::UncleanStop;
+use tsinfra_model::k8s::object::{Kind, LABEL_STACK};
+use tsinfra_model::observed::replication::{holders, unclean_stop};
+use tsinfra_model::observed::{DatabaseScope, Observed};
+use tsinfra_model::wording::summarize_names;
+
+/// The state of a cluster's replication at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lag {
+    /// The largest measured replication lag, in write requests, and a description of the sender and receiver that have it.
+    pub largest: Option<(u64, String)>,
+    pub stalled: Vec<String>,
+    /// The addresses of the members whose outgoing replication has stalled.
+    pub stalled_senders: BTreeSet<String>,
+    /// A description of each sender-to-receiver replication link whose lag should be measurable but could not be read.
+    pub unknown: Vec<String>,
+    /// The pods whose replication lag is unknown because they expose no metrics that tsinfra can reach.
+    pub unmetered: BTreeSet<String>,
+}
+
+/// Returns the lag of a cluster, or `None` if nothing in it replicates asynchronously.
+pub fn lag(observed: &Observed, database: &DatabaseScope) -> Option<Lag> {
+    let topology = observed.topology(&database.cluster)?;
+    let groups = || topology.data_groups.keys().copied();
+    let reports = observed.replication_reports(database, &holders(database, topology, groups()));
+    let links = links(topology, groups(), &reports, None);
+    let mut lag = Lag::default();
+    for link in &links {
+        match link.state {
+            LinkState::Measured(stream) => {
+                if lag.largest.as_ref().is_none_or(|(most, _)| stream.lag() > *most) {
+                    lag.largest = Some((stream.lag(), link.to_string()));
+                }
+                if stream.is_stalled {
+                    lag.stalled.push(link.to_string());
+                    lag.stalled_senders.insert(link.sender.to_owned());
+                }
+            }
+            LinkState::Unmetered(_) => drop(lag.unmetered.insert(host(link.sender).to_owned())),
+            LinkState::Unknown(_) => lag.unknown.push(link.to_string()),
+        }
+    }
+    (!links.is_empty()).then_some(lag)
+}
+
+/// Returns a cluster's unclean stops by pod name: the entries in the state, updated from the pods and the database.
+pub fn unclean_stops(
+    observed: &Observed,
+    database: &DatabaseScope,
+) -> BTreeMap<String, UncleanStop> {
+    let cluster_state =
+        observed.inventory.as_ref().and_then(|it| it.clusters.get(&database.cluster));
+    let mut stops = cluster_state.map(|it| it.unclean_stops.clone()).unwrap_or_default();
+    let topology = observed.topology(&database.cluster);
+    let id_of = |name: &str| Some(topology?.on_host(name)?.1.id);
+    let stack = database.labels.get(LABEL_STACK).map(String::as_str);
+    let pods = observed.objects.of_cluster(&database.cluster);
+    for (key, pod) in
+        pods.filter(|(key, pod)| key.kind == Kind::Pod && pod.label(LABEL_STACK) == stack)
+    {
+        let known = stops.get(&key.name).map(|stop| &stop.evidence);
+        if let Some(evidence) = unclean_stop(database, pod).filter(|it| Some(it) != known) {
+            let stop = UncleanStop { evidence, member_id: id_of(&key.name), is_repaired: false };
+            stops.insert(key.name.clone(), stop);
+        }
+    }
+    let Some(topology) = topology.filter(|_| !stops.is_empty()) else { return stops };
+    let holders = topology.data_groups.values().flat_map(|group| &group.holders);
+    let holders: BTreeSet<&str> = holders.map(|address| host(address)).collect();
+    stops.retain(|name, stop| {
+        // While the list of regions is incomplete, a member that is missing from it may still hold some.
+        stop.is_repaired |= !holders.contains(name.as_str()) && topology.busy_reason().is_none();
+        stop.member_id = stop.member_id.or(id_of(name));
+        id_of(name).is_some() && stop.member_id == id_of(name)
+    });
+    stops
+}
+
+/// Returns the pods whose replicas may be missing rows.
+pub fn unrepaired(observed: &Observed, database: &DatabaseScope) -> Vec<String> {
+    let stops = unclean_stops(observed, database).into_iter();
+    stops.filter(|(_, stop)| !stop.is_repaired).map(|(name, _)| name).collect()
+}
+
+/// Describes why the replicas of these pods may be incomplete, as a clause.
+pub fn describe_unrepaired(observed: &Observed, database: &DatabaseScope, pods: &[&str]) -> String {
+    let stops = unclean_stops(observed, database);
+    let has_stopped = |pod: &&str| stops.get(*pod).is_some_and(|stop| !stop.evidence.is_empty());
+    let (stopped, compared): (Vec<&str>, Vec<&str>) = pods.iter().copied().partition(has_stopped);
+    let clauses = [
+        (stopped, "stopped uncleanly and may be missing acknowledged rows"),
+        (compared, "had fewer rows than another replica in a comparison"),
+    ];
+    let clauses = clauses.iter().filter(|(pods, _)| !pods.is_empty());
+    clauses
+        .map(|(pods, problem)| format!("{} {problem}", summarize_names(pods)))
+        .collect::<Vec<_>>()
+        .join(", and ")
+}

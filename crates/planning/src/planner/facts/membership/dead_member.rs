@@ -1,0 +1,292 @@
+//! The remaining work to replace a member that the user has declared lost.
+
+use db_engine::cluster::Role;
+use db_engine::drivers::driver;
+use db_engine::engine::{MemberState, Topology, Unsupported};
+use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_FORCE_REMOVED, ObjectKey};
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::PlanPurpose;
+
+use crate::planner::facts::membership::forced_removal::{ForcedRemoval, forced_removal};
+use crate::planner::facts::membership::seed;
+use crate::planner::facts::objects::nodes::{
+    PodNodeState, has_node_local_volumes, is_volume_on_down_node, node_state,
+};
+use crate::planner::facts::storage::claims;
+use crate::planner::facts::{self};
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::member::MemberModel;
+use crate::planner::model::pool::PoolModel;
+
+/// A member that the user has declared permanently lost.
+pub struct DeadMember<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) member: &'a MemberModel<'a>,
+    pub(crate) cluster: &'a ClusterModel<'a>,
+    pub(crate) pool: &'a PoolModel<'a>,
+    pub(crate) ordinal: u32,
+    pub(crate) pod: ObjectKey,
+    pub(crate) address: String,
+}
+
+impl<'a> DeadMember<'a> {
+    /// Returns the members that an apply has to replace.
+    pub fn all(input: &PlanInput<'a>) -> Vec<Self> {
+        let pods =
+            input.declared_lost().into_iter().filter(|_| input.purpose == PlanPurpose::Apply);
+        pods.filter_map(|pod| Self::from_pod(input, pod)).collect()
+    }
+
+    pub(crate) fn from_pod(input: &PlanInput<'a>, pod: ObjectKey) -> Option<Self> {
+        let (pool, member) = input.model.member(&pod)?;
+        let cluster = input.model.cluster(&pool.cluster.name)?;
+        let (name, ordinal, address) = (cluster.name, member.ordinal, member.address.clone());
+        Some(Self { name, member, cluster, pool, ordinal, pod, address })
+    }
+
+    /// Returns the status of the member's replacement, or the reason to refuse it.
+    pub fn replacement_status(
+        &self,
+        input: &PlanInput<'a>,
+    ) -> Result<ReplacementStatus<'a>, ReplacementError> {
+        let topology = self.cluster.topology.ok_or(ReplacementError::Unreachable)?;
+        let (pod, member) = (self.member.pod, self.member.entry);
+        let has_new_volumes = self.has_new_volumes(input);
+        let claims = self.claims(input);
+        let is_force_removed =
+            claims.iter().any(|(_, live)| live.label(LABEL_FORCE_REMOVED).is_some());
+        let is_ready = pod.is_some_and(LiveObject::is_ready);
+        let had_joined = self.member.claim_with_member_id().is_some();
+        match member {
+            Some(member) if is_ready && member.state == MemberState::Running => {
+                return Ok(ReplacementStatus::Running);
+            }
+            // The member was removed, so the running pod is no longer part of the database.
+            None if is_ready && (is_force_removed || had_joined && self.joins_automatically()) => {}
+            // A joining pod becomes Ready before the database lists it.
+            None if is_ready && self.joins_automatically() => {
+                return Err(ReplacementError::MayBeJoining);
+            }
+            _ if is_ready => return Err(ReplacementError::NotListedAsRunning),
+            _ => {}
+        }
+        // The pod runs outside the database cluster, so deleting its data loses nothing.
+        let is_unlisted = member.is_none() && is_ready && had_joined && self.joins_automatically();
+        // With new volumes, the old data is already gone, so the location of the volumes does not matter.
+        if is_unlisted || has_new_volumes {
+            self.check_stateful_set()?;
+        } else {
+            self.check_replaceable(input)?;
+            if !is_force_removed && !self.is_predecessor(input) {
+                return Ok(ReplacementStatus::Starting);
+            }
+        }
+        let removal = match member {
+            Some(member) => {
+                let removal = self.plan_removal(input, topology)?;
+                if !removal.has_consent {
+                    return Err(ReplacementError::DataLoss(Box::new(removal)));
+                }
+                Some((removal, member.id, member.regions))
+            }
+            None => None,
+        };
+        // A pod with new volumes joins as soon as the database drops its predecessor.
+        Ok(ReplacementStatus::Lost(ReplacementWork {
+            removal,
+            claims,
+            pod: pod.filter(|_| !has_new_volumes),
+        }))
+    }
+
+    /// Plans the forced removal of a lost member from its database, or returns why the removal is refused.
+    fn plan_removal(
+        &self,
+        input: &PlanInput<'_>,
+        topology: &Topology,
+    ) -> Result<ForcedRemoval, ReplacementError> {
+        if seed::needs_cluster_id(input, self.name, &self.address)
+            && !seed::empty_members_wait(input, self.pool)
+        {
+            return Err(ReplacementError::OldTemplate);
+        }
+        let expected =
+            facts::membership::members::with_future_members(input, [self.pool.desired], topology);
+        forced_removal(input, self.cluster.declared, &expected, &self.address)
+            .map_err(ReplacementError::Engine)
+    }
+
+    /// Returns the reason why the member cannot be force-removed yet, if the database responded.
+    pub fn removal_error(&self, input: &PlanInput<'_>) -> Option<ReplacementError> {
+        self.plan_removal(input, self.cluster.topology?).err()
+    }
+
+    /// Returns whether an empty member joins without a statement from tsinfra, as ConfigNodes do. Such a member can
+    /// keep running outside the cluster if it was removed, or if the cluster was busy at its first start.
+    fn joins_automatically(&self) -> bool {
+        self.pool.role == Role::Control
+            && driver(self.cluster.database.engine).info().seed_variable.is_some()
+    }
+
+    /// True if a member has new, empty volumes while the database still expects the member that used the old volumes.
+    pub fn has_new_volumes(&self, input: &PlanInput<'_>) -> bool {
+        let Some(member) = self.member.entry else { return false };
+        // If the engine adds members by address, an empty member takes over the existing entry. An empty seed node
+        // bootstraps a second cluster.
+        let gets_new_entry = self.cluster.engine.admit_member(&self.address).is_none()
+            && !seed::can_rejoin_via_peer(input, self.name, &self.address)
+            || seed::empty_members_wait(input, self.pool);
+        gets_new_entry && claims::has_new_volumes(input.observed, self.pool, (self.ordinal, member))
+    }
+
+    /// Returns the member's bound PVCs, with the data PVC last. Unbound PVCs and new, unused volumes belong to the
+    /// replacement and are omitted.
+    pub fn claims(&self, input: &PlanInput<'a>) -> Vec<(ObjectKey, &'a LiveObject)> {
+        if self.has_new_volumes(input) {
+            return Vec::new();
+        }
+        let claims = self.member.claims.iter().copied().rev();
+        let bound = claims.filter(|(_, live)| live.as_claim().volume_name().is_some());
+        bound.map(|(claim, live)| (claim.clone(), live)).collect()
+    }
+
+    /// Checks that the pool's volumes are tied to nodes, and that the StatefulSet will re-create the member.
+    fn check_replaceable(&self, input: &PlanInput<'_>) -> Result<(), ReplacementError> {
+        if !has_node_local_volumes(input, self.pool) {
+            return Err(ReplacementError::VolumeSurvives);
+        }
+        self.check_stateful_set()
+    }
+
+    /// Checks that the member's StatefulSet would re-create it.
+    fn check_stateful_set(&self) -> Result<(), ReplacementError> {
+        match self.pool.live {
+            Some(live) if live.is_terminating() => Err(ReplacementError::SetTerminating),
+            Some(_) if self.pool.live_replicas() <= i64::from(self.ordinal) => {
+                Err(ReplacementError::SetTooSmall)
+            }
+            Some(_) => Ok(()),
+            None => Err(ReplacementError::SetMissing),
+        }
+    }
+
+    fn has_claim(&self, claim: &ObjectKey) -> bool {
+        self.member.storage.iter().any(|volume| volume.key == *claim)
+    }
+
+    /// Returns the work that remains to replace a lost member. `None` if no work remains or the replacement is refused.
+    pub fn remaining_work(&self, input: &PlanInput<'a>) -> Option<ReplacementWork<'a>> {
+        match self.replacement_status(input) {
+            Ok(ReplacementStatus::Lost(due)) => Some(due),
+            Ok(ReplacementStatus::Running | ReplacementStatus::Starting) | Err(_) => None,
+        }
+    }
+
+    /// Returns whether the existing objects belong to the lost member rather than to its empty replacement. They do if
+    /// the PVC carries the member's ID, or if the node of a volume or of the pod is down.
+    fn is_predecessor(&self, input: &PlanInput<'_>) -> bool {
+        let MemberModel { entry, storage, .. } = self.member;
+        let data = storage.first().and_then(|volume| volume.claim);
+        let Some(claim) = data.filter(|claim| claim.as_claim().volume_name().is_some()) else {
+            return entry.is_some();
+        };
+        let mut volumes = storage.iter().filter_map(|it| it.volume);
+        claim
+            .annotation(ANNOTATION_MEMBER)
+            .is_some_and(|id| entry.is_none_or(|entry| entry.id.to_string() == id))
+            || volumes.any(|volume| is_volume_on_down_node(input, &volume.value))
+            || self.member.pod.is_some_and(|pod| node_state(input, pod) == PodNodeState::Down)
+    }
+}
+
+pub enum ReplacementError {
+    Unreachable,
+    /// The pod is ready, and may not have joined yet.
+    MayBeJoining,
+    /// The pod is ready, but the database does not list its member as running.
+    NotListedAsRunning,
+    /// The pod template is from an older tsinfra, so a member with empty volumes would bootstrap a second cluster.
+    OldTemplate,
+    /// The member's volume is not tied to a node, so the data survives a node failure and no replacement is needed.
+    VolumeSurvives,
+    SetTerminating,
+    SetTooSmall,
+    SetMissing,
+    Engine(Unsupported),
+    /// The user has not consented to the data loss.
+    DataLoss(Box<ForcedRemoval>),
+}
+
+/// The remaining work to replace a lost member.
+pub struct ReplacementWork<'a> {
+    /// The forced removal, the member's ID and its number of region replicas. `None` if the database no longer lists
+    /// the member.
+    pub removal: Option<(ForcedRemoval, i64, u64)>,
+    /// The member's bound PVCs. The data PVC is last, because it identifies the member.
+    pub claims: Vec<(ObjectKey, &'a LiveObject)>,
+    /// The member's pod, if it exists and must be deleted.
+    pub pod: Option<&'a LiveObject>,
+}
+
+/// The status of a member that the user has declared lost.
+pub enum ReplacementStatus<'a> {
+    /// The member is lost and has not been fully replaced. The field holds the remaining work.
+    Lost(ReplacementWork<'a>),
+    Running,
+    /// The member was removed, and its empty replacement is starting.
+    Starting,
+}
+
+/// Returns whether a PVC belongs to a member that this plan replaces.
+pub fn is_force_removed(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
+    replaced_owner(input, claim).is_some()
+}
+
+/// Returns whether a replacement deletes this PVC. A member that already has new volumes keeps them.
+pub fn is_volume_discarded(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
+    replaced_owner(input, claim).is_some_and(|lost| !lost.has_new_volumes(input))
+}
+
+fn replaced_owner<'a>(input: &PlanInput<'a>, claim: &ObjectKey) -> Option<DeadMember<'a>> {
+    let owner = DeadMember::all(input).into_iter().find(|lost| lost.has_claim(claim));
+    owner.filter(|lost| lost.remaining_work(input).is_some())
+}
+
+/// Returns whether a member can be replaced: its volumes are tied to a node, and its StatefulSet will re-create it.
+pub fn may_be_lost(input: &PlanInput<'_>, pod: &ObjectKey) -> bool {
+    DeadMember::from_pod(input, pod.clone())
+        .is_some_and(|lost| lost.check_replaceable(input).is_ok())
+}
+
+pub fn is_member(input: &PlanInput<'_>, consent: &str) -> bool {
+    let pod = consent.parse::<ObjectKey>().ok().filter(|key| key.kind == Kind::Pod);
+    pod.is_some_and(|pod| input.model.member(&pod).is_some())
+}
+
+/// Returns the pod of the member that this plan replaces in a cluster.
+pub fn member_being_replaced(input: &PlanInput<'_>, cluster: &str) -> Option<ObjectKey> {
+    let all = DeadMember::all(input).into_iter();
+    let mut replaced =
+        all.filter(|lost| lost.name == cluster && lost.remaining_work(input).is_some());
+    replaced.next().map(|lost| lost.pod)
+}
+
+pub fn live_replicas(input: &PlanInput<'_>, set: &ObjectKey) -> Option<i64> {
+    input.observed.objects.get(set)?.as_set().replicas()
+}
+
+/// True if a member has new, empty volumes, and the only change to its pool is a scale-out. The replacement of that member may
+/// need the new members, so the scale-out runs first and does not wait for it.
+pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: u32) -> bool {
+    let only_grows = |pool: &&PoolModel<'_>| {
+        let both = input.desired.objects.get(set).zip(pool.live);
+        pool.role.stores_data()
+            && pool.live_replicas() < i64::from(pool.replicas())
+            && both.is_some_and(|(object, live)| object.changed_fields(live) == [".spec.replicas"])
+    };
+    let lost = || DeadMember::from_pod(input, names::pod(set, ordinal));
+    input.model.pool(set).filter(only_grows).is_some()
+        && lost().is_some_and(|it| it.has_new_volumes(input))
+}

@@ -1,0 +1,73 @@
+//! Partly deleted clusters: the data of some members was deleted, and the rest no longer forms a database.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::cluster::Role;
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
+use tsinfra_model::plan::step::{Action, Expect, Step};
+use tsinfra_model::plan::{Plan, PlanPurpose};
+
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::claims;
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+
+/// Returns, by cluster, the members whose data a plan deletes. Includes only deleted clusters in which some data is kept.
+pub fn deleted_by_plan<'a>(
+    input: &PlanInput<'a>,
+    plan: &Plan,
+) -> BTreeMap<&'a str, BTreeSet<String>> {
+    let is_deleted = |cluster: &str| {
+        plan.purpose == PlanPurpose::Destroy || !input.desired.clusters.contains_key(cluster)
+    };
+    let purged: BTreeSet<&ObjectKey> = plan.steps.values().filter_map(purged_claim).collect();
+    let mut members: BTreeMap<&str, [BTreeSet<String>; 2]> = BTreeMap::new();
+    for (claim, live) in ownership::owned(input) {
+        let cluster = live.label(LABEL_CLUSTER).filter(|cluster| is_deleted(cluster));
+        let member =
+            input.stack.names.member_of_claim(claim).filter(|_| holds_needed_data(input, claim));
+        if let (Some(cluster), Some(member), Some(_)) =
+            (cluster, member, claims::volume_of(input, live))
+        {
+            let side = usize::from(purged.contains(claim));
+            members.entry(cluster).or_default()[side].insert(member.to_owned());
+        }
+    }
+    let partly_deleted = members.into_iter().filter(|(_, [kept, _])| !kept.is_empty());
+    partly_deleted.map(|(cluster, [_, deleted])| (cluster, deleted)).collect()
+}
+
+fn purged_claim(step: &Step) -> Option<&ObjectKey> {
+    let claim = step.expects.iter().find_map(|expect| match expect {
+        Expect::Gone { object } if object.kind == Kind::PersistentVolumeClaim => Some(object),
+        _ => None,
+    });
+    claim.filter(|_| matches!(step.action, Action::Purge { .. }))
+}
+
+/// True if a cluster needs the data on a PVC. Also true if the stack no longer declares the PVC's pool.
+fn holds_needed_data(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
+    let pool = input.stack.names.set_of_claim(claim).and_then(|set| input.desired.pool_of(&set));
+    pool.is_none_or(|(_, _, pool)| pool.role.stores_data() || pool.role == Role::Control)
+}
+
+/// True if deleting a cluster deleted only some members' data. The remaining data is not a database and need not be restored.
+pub fn is_partly_deleted(input: &PlanInput<'_>, cluster: &str) -> bool {
+    let cluster_state = input.observed.inventory.as_ref().and_then(|all| all.clusters.get(cluster));
+    cluster_state.is_some_and(|cluster_state| !cluster_state.deleted_members.is_empty())
+}
+
+/// Returns the members whose data was deleted, if the cluster's other members would start with their old data.
+pub fn missing_members<'a>(input: &PlanInput<'_>, cluster: &ClusterModel<'a>) -> Vec<&'a str> {
+    let mut claims = cluster.pools.iter().flat_map(|pool| claims::mounted(input, pool));
+    if cluster.pools.iter().any(|pool| pool.live.is_some()) || claims.next().is_none() {
+        return Vec::new();
+    }
+    let has_claim = |member: &str| {
+        let mut claims = input.observed.of_kind(Kind::PersistentVolumeClaim);
+        claims.any(|(claim, _)| input.stack.names.member_of_claim(claim) == Some(member))
+    };
+    let deleted =
+        cluster.state.into_iter().flat_map(|state| &state.deleted_members).map(String::as_str);
+    deleted.filter(|member| !has_claim(member)).collect()
+}

@@ -1,0 +1,268 @@
+//! Scale-in: the members to remove from a pool, and the statements that remove them.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::Role;
+use db_engine::drivers::driver;
+use db_engine::engine::{MemberState, Topology};
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::step::{Expect, Until};
+use tsinfra_model::stack::Cluster;
+
+use crate::desired::{DesiredPool, members};
+use crate::planner::facts::membership::removal::{
+    DepartingMember, DepartureError, ListedMember, Removal, pod_to_force_delete,
+};
+use crate::planner::facts::membership::{durations, forced_removal, orphans, retired_pools};
+use crate::planner::facts::objects::nodes;
+use crate::planner::facts::storage::expansion;
+use crate::planner::facts::{self};
+use crate::planner::input::PlanInput;
+
+pub struct ShrinkingPool<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub desired: &'a DesiredPool,
+    /// The pool's StatefulSet, or `None` if it was deleted and its pods are orphaned.
+    pub live: Option<&'a LiveObject>,
+    pub current_replicas: u32,
+    /// The data volume size of each member, in bytes.
+    size: u64,
+}
+
+impl<'a> ShrinkingPool<'a> {
+    /// Returns the scale-in of a pool, or `None` if the pool has no members to remove. Pods without a StatefulSet count only if
+    /// the stack no longer declares the pool, because a declared pool first gets its StatefulSet back.
+    pub fn new(input: &PlanInput<'a>, cluster: &str, desired: &'a DesiredPool) -> Option<Self> {
+        let live = input.observed.objects.get(&desired.stateful_set);
+        let current_replicas = match live {
+            Some(live) if live.is_terminating() => return None,
+            Some(live) => u32::try_from(live.as_set().replicas()?).ok()?,
+            None if retired_pools::is_retired(desired) => {
+                orphans::replicas_needed(&orphans::for_stateful_set(input, &desired.stateful_set))
+            }
+            None => return None,
+        };
+        let shrinking = Self::with_replicas(input, cluster, desired, current_replicas)?;
+        // All members of a retired pool must be decommissioned, regardless of its replica count.
+        let must_shrink =
+            current_replicas > desired.replicas() || retired_pools::is_retired(desired);
+        must_shrink.then_some(shrinking)
+    }
+
+    /// Returns the scale-in of a pool, assuming that the pool now has `current_replicas` members.
+    pub fn with_replicas(
+        input: &PlanInput<'a>,
+        cluster: &str,
+        desired: &'a DesiredPool,
+        current_replicas: u32,
+    ) -> Option<Self> {
+        let live = input.observed.objects.get(&desired.stateful_set);
+        let size = live.map_or(0, |live| expansion::data_bytes(input, &live.value));
+        let cluster = input.stack.clusters.get(cluster)?;
+        Some(Self { cluster, desired, live, current_replicas, size })
+    }
+
+    /// Returns the members to remove, highest ordinal first, or the reason to refuse. Ordinals above the StatefulSet's
+    /// size are members that rejoined the database during the scale-in and hold no data.
+    pub fn departing_members(
+        &self,
+        input: &PlanInput<'_>,
+    ) -> Result<Vec<(u32, DepartingMember)>, DepartureError> {
+        let can_remove_voters = driver(self.cluster.engine).info().can_remove_voters;
+        if self.desired.role == Role::Control && !can_remove_voters {
+            return Err(DepartureError::PermanentVoters);
+        }
+        let Some(topology) = input.observed.topology(&self.cluster.name) else {
+            return Err(DepartureError::Unreachable);
+        };
+        let mut topology = self.predicted_topology(input, topology);
+        let mut departing_members = Vec::new();
+        for ordinal in self.listed_surplus_ordinals(input, &topology).into_iter().rev() {
+            match self.stopped_member(input, &mut topology, ordinal) {
+                Ok(member) => departing_members.push((ordinal, member)),
+                Err(error) if retired_pools::is_retired(self.desired) => {
+                    return Err(DepartureError::RetiredAndStopped(Box::new(error)));
+                }
+                Err(_) => {}
+            }
+        }
+        let mut members = Vec::new();
+        let ordinals = (self.desired.replicas()..self.current_replicas).rev();
+        // Remove lost members first, because no member can be drained while another is down.
+        let (lost, others): (Vec<u32>, Vec<u32>) =
+            ordinals.partition(|ordinal| self.is_lost(input, *ordinal));
+        for ordinal in lost.into_iter().chain(others) {
+            members.push((ordinal, self.plan_departure(input, &mut topology, ordinal)?));
+        }
+        members.sort_by_key(|(ordinal, _)| std::cmp::Reverse(*ordinal));
+        departing_members.extend(members);
+        Ok(departing_members)
+    }
+
+    /// Returns whether a member is not Ready and will not recover: it lost its node, the user declared it lost, or it was
+    /// decommissioned before a member with a higher ordinal.
+    fn is_lost(&self, input: &PlanInput<'_>, ordinal: u32) -> bool {
+        let pod = self.pod(ordinal);
+        let was_decommissioned_early = || {
+            let member =
+                input.observed.member(&self.cluster.name, &self.desired.stateful_set, ordinal);
+            let is_unlisted = member.has_topology && member.listed.is_none();
+            is_unlisted
+                && member.claim_with_member_id().is_some()
+                && ordinal + 1 < self.current_replicas
+        };
+        !facts::membership::members::is_ready(input, &pod)
+            && (input.is_declared_lost(&pod)
+                || nodes::is_lost_with_node(input, self.desired, ordinal)
+                || was_decommissioned_early())
+    }
+
+    /// Returns whether the database lists all current members, so that the remaining members will become Ready.
+    pub fn lists_all_members(&self, input: &PlanInput<'_>) -> bool {
+        let Some(topology) = input.observed.topology(&self.cluster.name) else { return false };
+        let set = &self.desired.stateful_set.name;
+        let addresses = (0..self.current_replicas).map(|it| members::address(input.stack, set, it));
+        addresses.into_iter().all(|address| topology.members.contains_key(&address))
+    }
+
+    /// Returns the ordinals of members that the database still lists, but that are beyond the StatefulSet's replica count.
+    fn listed_surplus_ordinals(&self, input: &PlanInput<'_>, topology: &Topology) -> BTreeSet<u32> {
+        let set = &self.desired.stateful_set;
+        let ordinals = topology.members.keys().filter_map(|address| {
+            let ordinal =
+                names::ordinal_of(address).filter(|ordinal| *ordinal >= self.current_replicas)?;
+            (*address == members::address(input.stack, &set.name, ordinal)).then_some(ordinal)
+        });
+        ordinals.collect()
+    }
+
+    /// Plans the removal of a member that the database lists beyond the StatefulSet's replica count. Fails if the member's pod
+    /// still exists, or if the database still reports the member as running.
+    fn stopped_member(
+        &self,
+        input: &PlanInput<'_>,
+        topology: &mut Topology,
+        ordinal: u32,
+    ) -> Result<DepartingMember, DepartureError> {
+        let pod = self.pod(ordinal);
+        let address = members::address(input.stack, &self.desired.stateful_set.name, ordinal);
+        let is_running =
+            topology.members.get(&address).is_some_and(|it| it.state == MemberState::Running);
+        if is_running || input.observed.objects.contains_key(&pod) {
+            return Err(DepartureError::StoppedEarly(pod));
+        }
+        self.plan_departure(input, topology, ordinal)
+    }
+
+    /// Plans the removal of one member, and updates `topology` as if the removal were complete.
+    pub fn plan_departure(
+        &self,
+        input: &PlanInput<'_>,
+        topology: &mut Topology,
+        ordinal: u32,
+    ) -> Result<DepartingMember, DepartureError> {
+        let address = members::address(input.stack, &self.desired.stateful_set.name, ordinal);
+        let (pod, is_lost) = (self.pod(ordinal), self.is_lost(input, ordinal));
+        let listed = match topology.members.get(&address) {
+            None => None,
+            Some(member) => {
+                let removal = match member.state {
+                    MemberState::Leaving => None,
+                    _ => Some(self.removal(input, topology, (&address, &pod))?),
+                };
+                let is_down = member.state != MemberState::Running;
+                let down_status = is_down.then(|| member.status.clone());
+                Some(ListedMember { id: member.id, regions: member.regions, down_status, removal })
+            }
+        };
+        let gone = topology.members.remove(&address);
+        self.redistribute_regions(input, topology, gone.map_or(0, |member| member.regions));
+        Ok(DepartingMember { pod, address, is_lost, listed })
+    }
+
+    /// Returns the statements that remove a member. A member that is down is force-removed if the user consents.
+    fn removal(
+        &self,
+        input: &PlanInput<'_>,
+        topology: &Topology,
+        (address, pod): (&str, &ObjectKey),
+    ) -> Result<Removal, DepartureError> {
+        let spec = members::spec(input.stack, self.cluster);
+        let driver = driver(self.cluster.engine);
+        let refused = match driver.remove_member(&spec, topology, address) {
+            Ok(statement) => {
+                let before = driver.before_removal(&spec, topology, address);
+                return Ok(Removal { statement, before, forced: None });
+            }
+            Err(unsupported) if facts::membership::members::is_ready(input, pod) => {
+                return Err(DepartureError::Engine(unsupported));
+            }
+            Err(unsupported) => unsupported,
+        };
+        let forced = forced_removal::forced_removal(input, self.cluster, topology, address);
+        match (forced.map(Box::new), input.is_declared_lost(pod)) {
+            (Ok(forced), true) if forced.has_consent => Ok(Removal {
+                statement: forced.statement.clone(),
+                before: None,
+                forced: Some(*forced),
+            }),
+            (Ok(forced), true) => Err(DepartureError::DataLoss(pod.clone(), forced)),
+            (Err(unsupported), true) => Err(DepartureError::CannotForce(pod.clone(), unsupported)),
+            (Ok(forced), false) => Err(DepartureError::NeedsForce(pod.clone(), refused, forced)),
+            (Err(_), false) => Err(DepartureError::Engine(refused)),
+        }
+    }
+
+    pub(crate) fn pod(&self, ordinal: u32) -> ObjectKey {
+        names::pod(&self.desired.stateful_set, ordinal)
+    }
+
+    /// Returns the timeout in seconds for draining one member. It is based on the stored data if that is known, and
+    /// never exceeds the timeout for a full PVC.
+    pub fn drain_seconds(&self, input: &PlanInput<'_>) -> u64 {
+        let when_full = durations::drain_seconds(self.size);
+        let known = durations::stored_data_drain_seconds(input, &self.cluster.name);
+        known.map_or(when_full, |known| if self.size == 0 { known } else { known.min(when_full) })
+    }
+
+    /// Returns the completion condition for scaling the StatefulSet down by one removed member. `will_be_ready` is whether
+    /// the remaining members will be Ready by then. A separate step deletes a pod on a failed node.
+    pub fn scale_down_condition(
+        &self,
+        input: &PlanInput<'_>,
+        (ordinal, leaving_member): (u32, &DepartingMember),
+        will_be_ready: bool,
+    ) -> Until {
+        let object = self.desired.stateful_set.clone();
+        let others_are_lost = (self.desired.replicas()..ordinal).any(|it| self.is_lost(input, it));
+        if pod_to_force_delete(input, leaving_member).is_some() {
+            Until::ControllerSynced { object }
+        } else if will_be_ready && !others_are_lost {
+            Until::RolledOut { object, replicas: ordinal }
+        } else {
+            Until::Gone { object: leaving_member.pod.clone() }
+        }
+    }
+
+    /// Returns the ordinals below `below`, except those of lost members.
+    pub fn surviving_ordinals(
+        &self,
+        departing_members: &[(u32, DepartingMember)],
+        below: u32,
+    ) -> Vec<u32> {
+        let is_lost =
+            |ordinal: &u32| departing_members.iter().any(|(it, one)| it == ordinal && one.is_lost);
+        (0..below).filter(|ordinal| !is_lost(ordinal)).collect()
+    }
+
+    /// Returns the precondition that a member has left the database. Every step after the member's drain requires it.
+    pub fn expect_removed(&self, leaving_member: &DepartingMember) -> Expect {
+        Expect::MemberRemoved {
+            object: leaving_member.pod.clone(),
+            cluster: self.cluster.name.clone(),
+            address: leaving_member.address.clone(),
+        }
+    }
+}

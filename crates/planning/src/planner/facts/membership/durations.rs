@@ -1,0 +1,66 @@
+//! Timeouts for starting, stopping and draining members.
+
+use tsinfra_model::observed::LiveObject;
+
+use crate::desired::DesiredPool;
+use crate::planner::input::PlanInput;
+use crate::planner::timeouts::{DRAIN_BYTES_PER_SECOND, STOP_TIMEOUT_SECONDS_MIN};
+
+const DRAIN_SECONDS_MIN: u64 = 1800;
+
+/// The fixed time to move one replica, in seconds. In a recorded run, IoTDB took 25 seconds to move two nearly empty replicas.
+const REPLICA_SECONDS: u64 = 13;
+
+/// The seconds that a pod may take to stop beyond its grace period, because some nodes report the stop late.
+const STOP_MARGIN_SECONDS: u64 = 300;
+
+/// Returns the timeout in seconds for draining a full PVC of `size` bytes.
+pub fn drain_seconds(size: u64) -> u64 {
+    padded_timeout(size / DRAIN_BYTES_PER_SECOND)
+}
+
+/// Returns the timeout in seconds for moving a region group of `size` bytes to another member.
+pub fn move_seconds(input: &PlanInput<'_>, cluster: &str, size: u64) -> u64 {
+    padded_timeout(size / migration_speed(input, cluster).0)
+}
+
+/// Returns the minimum and maximum migration speed of a cluster's members, in bytes per second.
+pub fn migration_speed(input: &PlanInput<'_>, cluster: &str) -> (u64, u64) {
+    let limit = input.stack.clusters.get(cluster).and_then(|it| it.migration_speed);
+    let max_speed = limit.map_or(2 * DRAIN_BYTES_PER_SECOND, |it| it.bytes().max(2));
+    (max_speed.min(2 * DRAIN_BYTES_PER_SECOND) / 2, max_speed)
+}
+
+fn padded_timeout(seconds: u64) -> u64 {
+    // Round up, because seconds are noise in a timeout of hours.
+    DRAIN_SECONDS_MIN.saturating_add(seconds).next_multiple_of(60)
+}
+
+/// Returns the timeout in seconds for draining all surplus members of a cluster, if the database reports sizes. It
+/// covers their combined data, because one member may drain onto another that is removed later.
+pub fn stored_data_drain_seconds(input: &PlanInput<'_>, cluster: &str) -> Option<u64> {
+    let replica_map = input
+        .observed
+        .replica_maps
+        .get(cluster)?
+        .available()
+        .filter(|replica_map| replica_map.has_sizes)?;
+    let pools = &input.desired.clusters.get(cluster)?.pools;
+    let stays = |address: &String| pools.iter().any(|pool| pool.addresses.contains(address));
+    let stays: Vec<bool> = replica_map.members.iter().map(stays).collect();
+    let replicas = replica_map.layout.all_holders().iter().zip(replica_map.layout.all_bytes());
+    let to_drain = replicas.filter(|(member, _)| !stays[**member as usize]);
+    let (replicas, bytes) = to_drain
+        .fold((0_u64, 0_u64), |(count, sum), (_, bytes)| (count + 1, sum.saturating_add(*bytes)));
+    Some(padded_timeout(bytes / DRAIN_BYTES_PER_SECOND + replicas * REPLICA_SECONDS))
+}
+
+/// Returns the timeout in seconds for all members of a pool to become Ready, one at a time.
+pub fn ready_seconds(pool: &DesiredPool) -> u64 {
+    pool.ready_within_seconds * u64::from(pool.replicas().max(1))
+}
+
+pub fn stop_seconds(set: &LiveObject) -> u64 {
+    let grace = set.as_set().template().grace_seconds().unwrap_or(0);
+    (grace.unsigned_abs() + STOP_MARGIN_SECONDS).max(STOP_TIMEOUT_SECONDS_MIN)
+}

@@ -1,0 +1,285 @@
+//! The current and future members of pools, and their status.
+
+pub mod online_settings;
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::Role;
+use db_engine::drivers::driver;
+use db_engine::engine::{MemberState, Topology, TopologyMember, host};
+use tsinfra_model::k8s::object::{
+    ANNOTATION_DATABASE, ANNOTATION_MEMBER, FIELD_MANAGER, LABEL_DOMAIN, ObjectKey,
+};
+use tsinfra_model::names;
+use tsinfra_model::observed::{LiveObject, Member};
+use tsinfra_model::plan::PlanPurpose;
+use tsinfra_model::stack::Cluster;
+
+use crate::desired::{DesiredCluster, DesiredPool, members};
+use crate::planner::facts::databases::database;
+use crate::planner::facts::membership::orphans;
+use crate::planner::facts::storage::expansion;
+use crate::planner::input::PlanInput;
+use crate::planner::model::pool::PoolModel;
+
+pub const DOMAIN_CONTROL: &str = "control";
+
+/// Returns a placeholder for a future member of a pool. It has no ID yet.
+pub fn future_member(pool: &DesiredPool) -> TopologyMember {
+    TopologyMember {
+        id: -1,
+        kind: pool.title.to_owned(),
+        state: MemberState::Running,
+        status: "Running".to_owned(),
+        regions: 0,
+        regions_max: pool.role.stores_data().then_some(u64::MAX),
+        since: None,
+    }
+}
+
+/// Returns the topology at the start of a scale-in. By then, every member that the plan creates, or restores with its
+/// StatefulSet, is running.
+pub fn with_future_members<'a>(
+    input: &PlanInput<'_>,
+    pools: impl IntoIterator<Item = &'a DesiredPool>,
+    topology: &Topology,
+) -> Topology {
+    let mut topology = topology.clone();
+    for pool in pools {
+        let current = match input.observed.objects.get(&pool.stateful_set) {
+            Some(live) => live.as_set().replicas().unwrap_or(0),
+            None => i64::from(orphans::replicas_needed(&orphans::for_stateful_set(
+                input,
+                &pool.stateful_set,
+            ))),
+        };
+        let is_created = |address: &&String| {
+            names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) >= current)
+        };
+        for address in pool.addresses.iter().filter(is_created) {
+            let new = future_member(pool);
+            let member = topology.members.entry(address.clone()).or_insert_with(|| new.clone());
+            (member.state, member.status) = (new.state, new.status);
+        }
+    }
+    topology
+}
+
+/// Returns the desired members of a pool, in ordinal order.
+pub fn for_pool<'a>(
+    input: &PlanInput<'a>,
+    cluster: &str,
+    pool: &DesiredPool,
+) -> impl Iterator<Item = Member<'a>> {
+    (0..pool.replicas())
+        .map(move |ordinal| input.observed.member(cluster, &pool.stateful_set, ordinal))
+}
+
+pub fn is_ready(input: &PlanInput<'_>, pod: &ObjectKey) -> bool {
+    input.observed.objects.get(pod).is_some_and(LiveObject::is_ready)
+}
+
+/// Returns whether all members of a pool exist and are Ready, and none needs a restart.
+pub fn is_rolled_out(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+    let (live, replicas) =
+        (input.observed.objects.get(&pool.stateful_set), i64::from(pool.replicas()));
+    let mut pods = input.observed.pods_of(&pool.stateful_set);
+    !is_restart_requested(input, pool)
+        && !pods.any(|(_, pod)| online_settings::has_removed(input, pool, pod))
+        && live.is_some_and(|live| {
+            live.is_rolled_out(replicas)
+                || live.is_fully_ready(replicas) && has_only_pending_restarts(input, pool)
+        })
+}
+
+pub fn is_rolling(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+    input.observed.objects.get(&pool.stateful_set).is_some_and(LiveObject::is_rolling)
+        && !has_only_pending_restarts(input, pool)
+}
+
+/// Returns whether some pods of a pool have a pending restart, and all other pods are up to date.
+fn has_only_pending_restarts(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+    let pods = || input.observed.pods_of(&pool.stateful_set).map(|(_, pod)| pod);
+    pods().any(|pod| input.desired.is_pending_restart(&pool.stateful_set, pod))
+        && !pods().any(|pod| has_old_template(input, pool, pod, false))
+}
+
+/// True if `tsinfra restart` names a pod of the pool, or if a pod must move to restore `spread`.
+pub fn is_restart_requested(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+    let requested = &input.stack.requested;
+    let restarts = |pod: &LiveObject| requested.restarts(pod.uid()) || must_move(input, pod);
+    (requested.command().is_some() || !input.desired.pods_to_move.is_empty())
+        && input.observed.pods_of(&pool.stateful_set).any(|(_, pod)| restarts(pod))
+}
+
+fn must_move(input: &PlanInput<'_>, pod: &LiveObject) -> bool {
+    input.purpose == PlanPurpose::Apply && input.desired.pods_to_move.contains(pod.uid())
+}
+
+/// True if `current` members of a pool are a majority of the metadata quorum. Always true for a pool without voters.
+pub fn is_majority(pool: &PoolModel<'_>, current: i64) -> bool {
+    let voters = if pool.cluster.voters > 0 { pool.cluster.voters } else { pool.replicas() };
+    !pool.is_seed || 2 * current > i64::from(voters)
+}
+
+/// True if a pool's desired StatefulSet is unchanged since the last apply, so that any difference from the live one is drift.
+pub fn was_applied(pool: &PoolModel<'_>) -> bool {
+    pool.item.is_some_and(|item| item.is_last_applied(pool.manifest))
+}
+
+/// Returns the live and desired replica counts of a StatefulSet that was scaled down outside tsinfra, if every missing
+/// member still has PVCs that carry its ID.
+pub fn external_scale_down(
+    input: &PlanInput<'_>,
+    cluster: &str,
+    pool: &DesiredPool,
+) -> Option<(u32, u32)> {
+    let pool = input.model.pool(&pool.stateful_set)?;
+    let current =
+        u32::try_from(pool.live_replicas()).ok().filter(|it| (1..pool.replicas()).contains(it))?;
+    let has_member_id =
+        |live: &LiveObject| !live.is_terminating() && has_known_member_id(input, cluster, live);
+    let mut volumes = pool.members.iter().skip(current as usize).flat_map(|member| &member.storage);
+    let all_have_ids = volumes.all(|volume| volume.claim.is_some_and(has_member_id));
+    (all_have_ids && was_scaled_externally(pool)).then_some((current, pool.replicas()))
+}
+
+/// True if a PVC is annotated with a member ID, and with the stored database ID of `cluster`.
+pub fn has_known_member_id(input: &PlanInput<'_>, cluster: &str, claim: &LiveObject) -> bool {
+    let known = database::stored_id(input, cluster);
+    known.is_some()
+        && claim.annotation(ANNOTATION_DATABASE) == known
+        && claim.annotation(ANNOTATION_MEMBER).is_some()
+}
+
+/// Returns whether a StatefulSet's replica count was last set outside tsinfra. If so, members above that count were
+/// stopped without being decommissioned.
+pub fn was_scaled_externally(pool: &PoolModel<'_>) -> bool {
+    pool.live.is_some_and(|live| !live.owned_by(FIELD_MANAGER).contains(".spec.replicas"))
+}
+
+/// Returns the configured maximum of region replicas per member of a pool, or `None` if the engine chooses it.
+pub fn max_regions(declared: &Cluster, pool: &str) -> Option<u64> {
+    let name = driver(declared.engine).info().region_limit_setting?;
+    let own = declared.pools.get(pool).and_then(|pool| pool.settings.get(name));
+    own.or_else(|| declared.settings.get(name))?.parse().ok()
+}
+
+/// Removes from `topology` the quorum voters that the stack does not want, and ensures that a remaining voter is the leader.
+pub fn retain_desired_voters(cluster: &DesiredCluster, voters: u32, topology: &mut Topology) {
+    let Some(pool) = cluster.seed_pool().filter(|_| voters > 0) else { return };
+    let votes = |address: &String| {
+        pool.addresses.contains(address) && names::ordinal_of(address).is_some_and(|it| it < voters)
+    };
+    topology.voters.retain(|address, _| votes(address));
+    if !topology.voters.values().any(|voter| voter.is_leader)
+        && let Some(first) = topology.voters.values_mut().next()
+    {
+        first.is_leader = true;
+    }
+}
+
+/// Returns the pod key for a member's address. `pool` is any pool of the member's cluster, and supplies the namespace.
+pub fn pod_at(pool: &DesiredPool, address: &str) -> ObjectKey {
+    ObjectKey { name: host(address).to_owned(), ..names::pod(&pool.stateful_set, 0) }
+}
+
+/// Returns whether a pod must restart to match the stack. `changes` is whether the plan changes the pod template.
+///
+/// The next revision of a changing or deleted StatefulSet is not known yet, so the pod is compared with the desired
+/// template. This spares a pod that a reverted change never reached.
+pub fn has_old_template(
+    input: &PlanInput<'_>,
+    pool: &DesiredPool,
+    pod: &LiveObject,
+    changes: bool,
+) -> bool {
+    if input.stack.requested.restarts(pod.uid()) || must_move(input, pod) {
+        return true;
+    }
+    if online_settings::has_removed(input, pool, pod) {
+        return true;
+    }
+    if input.desired.is_pending_restart(&pool.stateful_set, pod) {
+        return false;
+    }
+    // `updateRevision` is stale until the controller has observed the current generation.
+    let set =
+        input.observed.objects.get(&pool.stateful_set).filter(|set| set.has_observed_generation());
+    let is_newest = set
+        .is_some_and(|set| pod.label("controller-revision-hash") == set.as_set().update_revision());
+    if set.is_some() && (is_newest || !changes) {
+        return changes || !is_newest;
+    }
+    let wanted = input.desired.objects.get(&pool.stateful_set);
+    wanted.is_none_or(|wanted| {
+        orphans::differs_from_template(&wanted.manifest["spec"]["template"], pod).is_some()
+    })
+}
+
+/// True if a pool has more members than desired and the engine supports removing the extra members.
+pub fn shrinks(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+    let live = input.observed.objects.get(&pool.stateful_set);
+    let current = live.and_then(|live| live.as_set().replicas()).unwrap_or(0);
+    let engine =
+        input.desired.pool_of(&pool.stateful_set).map(|(_, cluster, _)| cluster.database.engine);
+    let is_removable =
+        pool.role != Role::Control || engine.is_some_and(|it| driver(it).info().can_remove_voters);
+    is_removable && current > i64::from(pool.replicas())
+}
+
+/// Returns the addresses of a pool's surplus members that the database is already decommissioning.
+pub fn decommissioning<'a>(
+    input: &PlanInput<'a>,
+    cluster: &str,
+    pool: &DesiredPool,
+) -> BTreeSet<&'a String> {
+    let Some(topology) = input.observed.topology(cluster) else {
+        return BTreeSet::new();
+    };
+    let is_surplus = |address: &String| {
+        let ordinal = names::ordinal_of(address).filter(|it| *it >= pool.replicas());
+        ordinal.is_some_and(|it| {
+            members::address(input.stack, &pool.stateful_set.name, it) == *address
+        })
+    };
+    let decommissioning =
+        topology.members.iter().filter(|(_, it)| it.state == MemberState::Leaving);
+    decommissioning.map(|(address, _)| address).filter(|address| is_surplus(address)).collect()
+}
+
+/// Returns a cluster's pools in the order in which to change them.
+///
+/// Shrinking pools come last, so that their data can move to new members. Among those, a pool with a decommission in
+/// progress comes first, because the database drains one member at a time.
+pub fn pools_in_change_order<'a>(
+    input: &PlanInput<'_>,
+    name: &str,
+    cluster: &'a DesiredCluster,
+) -> Vec<&'a DesiredPool> {
+    let mut pools: Vec<&DesiredPool> = cluster.pools.iter().collect();
+    pools.sort_by_key(|pool| (shrinks(input, pool), decommissioning(input, name, pool).is_empty()));
+    pools
+}
+
+/// Returns whether the members of a StatefulSet vote on the cluster's metadata.
+pub fn is_control(live: &LiveObject) -> bool {
+    live.as_set().template().metadata().label(LABEL_DOMAIN) == Some(DOMAIN_CONTROL)
+}
+
+/// Returns the desired data volume size of a pool's members, in bytes.
+pub fn pool_bytes(input: &PlanInput<'_>, pool: &DesiredPool) -> u64 {
+    let set = input.desired.objects.get(&pool.stateful_set);
+    set.map_or(0, |set| expansion::data_bytes(input, &set.manifest))
+}
+
+/// Returns whether the database lists members of a pool that were stopped by deleting or scaling down its StatefulSet.
+/// The plan starts them again.
+pub fn has_stopped_members(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> bool {
+    let Some(pool) = input.model.pool(&pool.stateful_set).filter(|it| it.cluster.name == cluster)
+    else {
+        return false;
+    };
+    let mut stopped = pool.members.iter().skip(usize::try_from(pool.live_replicas()).unwrap_or(0));
+    stopped.any(|member| member.entry.is_some() && !member.pod.is_some_and(LiveObject::is_ready))
+}

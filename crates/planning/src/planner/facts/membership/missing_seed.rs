@@ -1,0 +1,62 @@
+//! Detects a first ConfigNode whose PVC is missing. If it started empty, it would bootstrap a second cluster next to
+//! the other members' data.
+
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+
+use crate::planner::facts::membership::seed;
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::missing_volumes::is_bound;
+use crate::planner::facts::storage::{claims, retained_data};
+use crate::planner::facts::{self};
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+
+pub fn has_other_voters(input: &PlanInput<'_>, cluster: &str, except: Option<&ObjectKey>) -> bool {
+    input.observed.sets_of(cluster).any(|(key, live)| {
+        Some(key) != except
+            && ownership::is_managed(input.stack, input.observed, key, live)
+            && facts::membership::members::is_control(live)
+    })
+}
+
+/// Returns the missing PVC of the first ConfigNode, and the names of the cluster's PVCs that still have data.
+pub fn missing_seed_claim<'a>(
+    input: &PlanInput<'a>,
+    cluster: &ClusterModel<'_>,
+) -> Option<(ObjectKey, Vec<&'a str>)> {
+    let bootstraps_automatically = cluster.engine.info().bootstrap_statement.is_none();
+    let pool =
+        cluster.pools.iter().find(|pool| pool.is_seed).filter(|_| bootstraps_automatically)?;
+    let first = pool.members.first()?;
+    let (data, scheduled) = (first.storage.first()?, first.node.is_some());
+    let claim = data.key.clone();
+    let is_kept =
+        |live: &LiveObject| is_bound(input, live) && (!live.is_terminating() || scheduled);
+    let exists = data.claim.is_some_and(is_kept);
+    let has_other_voters = || has_other_voters(input, cluster.name, Some(&pool.stateful_set));
+    let joins_existing_cluster = seed::uses_temporary_seed(input, cluster.name, pool)
+        || seed::empty_members_wait(input, pool);
+    if exists
+        || joins_existing_cluster
+        || has_other_voters()
+        || retained_data::has_reserved_volume(input, &claim)
+    {
+        return None;
+    }
+    let others = cluster.pools.iter().flat_map(|pool| claims::mounted(input, pool));
+    let kept = others.filter(|(key, live)| **key != claim && is_kept(live));
+    let kept: Vec<&str> = kept.map(|(key, _)| key.name.as_str()).collect();
+    (!kept.is_empty()).then_some((claim, kept))
+}
+
+/// True if `claim` is the missing PVC of a cluster's first ConfigNode, which would bootstrap a second cluster without it.
+pub fn is_missing_seed_claim(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
+    let set = input.stack.names.set_of_claim(claim).filter(|_| names::ordinal(claim) == Some(0));
+    let cluster = set.and_then(|set| input.desired.pool_of(&set)).map(|(_, cluster, _)| cluster);
+    let missing = cluster.and_then(|cluster| {
+        missing_seed_claim(input, input.model.cluster(&cluster.database.cluster)?)
+    });
+    missing.is_some_and(|(missing, _)| missing == *claim)
+}

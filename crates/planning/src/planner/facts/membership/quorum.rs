@@ -1,0 +1,109 @@
+//! Finds the members that are down before a restart, within a quorum domain: a set of pools that restart one member at a time.
+
+use std::collections::BTreeSet;
+
+use db_engine::engine::{MemberState, Topology, host};
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+
+use crate::desired::{DesiredCluster, DesiredPool};
+use crate::planner::facts::databases::certificates::is_down_after_expiry;
+use crate::planner::facts::membership::orphans;
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+
+/// Returns the pods that the database does not report as running, in a pool and in the pools that share its quorum. `None` if the
+/// database did not respond.
+pub fn not_running(cluster: &ClusterModel<'_>, pool: &DesiredPool) -> Option<BTreeSet<String>> {
+    let topology = cluster.topology?;
+    let is_down = |address: &&String| {
+        topology.members.get(*address).is_some_and(|it| it.state != MemberState::Running)
+    };
+    let addresses = cluster.quorum_peers(pool).flat_map(|peer| &peer.addresses);
+    Some(addresses.filter(is_down).map(|address| host(address).to_owned()).collect())
+}
+
+/// Returns the pod names of a pool's members that are down only because their StatefulSet was deleted or manually
+/// scaled down. Every plan restores them.
+pub fn members_to_restore(
+    input: &PlanInput<'_>,
+    cluster: &str,
+    pool: &DesiredPool,
+) -> BTreeSet<String> {
+    let Some(topology) = input.observed.topology(cluster) else {
+        return BTreeSet::new();
+    };
+    let live = input.observed.objects.get(&pool.stateful_set);
+    let replicas = live.and_then(|live| live.as_set().replicas()).unwrap_or(0);
+    let scaled_down = pool.addresses.iter().skip(usize::try_from(replicas).unwrap_or(0));
+    let is_down = |address: &&String| {
+        topology.members.get(*address).is_some_and(|it| it.state != MemberState::Running)
+    };
+    scaled_down.filter(is_down).map(|address| host(address).to_owned()).collect()
+}
+
+/// True if no member is Ready in a pool or in the pools that share its quorum. A restart then causes no additional downtime, and
+/// may fix the members. The same holds if expired certificates have taken the database down.
+pub fn is_domain_down(input: &PlanInput<'_>, cluster: &DesiredCluster, pool: &DesiredPool) -> bool {
+    if is_down_after_expiry(input, &cluster.database.cluster) {
+        return true;
+    }
+    if cluster.quorum_peers(pool).any(|peer| orphans::has_any(input, peer)) {
+        return false;
+    }
+    let peers = cluster.quorum_peers(pool);
+    let sets =
+        peers.filter_map(|peer| Some((peer, input.observed.objects.get(&peer.stateful_set)?)));
+    sets.into_iter().all(|(peer, live)| {
+        let replicas = live.as_set().replicas().unwrap_or(0);
+        i64::try_from(not_ready(input, peer, live).len()).is_ok_and(|down| down >= replicas)
+    })
+}
+
+/// Returns the StatefulSets that share a quorum with `set` and must be fully Ready before `set` restarts. Omits `set` itself if
+/// it has unready members, because the restart is meant to fix them.
+pub fn ready_before_restart(input: &PlanInput<'_>, set: &ObjectKey) -> Vec<ObjectKey> {
+    let Some((_, cluster, pool)) = input.desired.pool_of(set) else { return Vec::new() };
+    if is_domain_down(input, cluster, pool) {
+        return Vec::new();
+    }
+    let all_ready = |live: &LiveObject| not_ready(input, pool, live).is_empty();
+    cluster
+        .quorum_peers(pool)
+        .filter(|peer| match input.observed.objects.get(&peer.stateful_set) {
+            Some(live) => peer.stateful_set != *set || all_ready(live),
+            None => orphans::has_any(input, peer),
+        })
+        .map(|peer| peer.stateful_set.clone())
+        .collect()
+}
+
+/// Returns the names of a pool's pods that are missing or not Ready.
+pub fn not_ready(input: &PlanInput<'_>, pool: &DesiredPool, live: &LiveObject) -> BTreeSet<String> {
+    let replicas = live.as_set().replicas().unwrap_or(0);
+    let pods =
+        (0..u32::try_from(replicas).unwrap_or(0)).map(|it| names::pod(&pool.stateful_set, it));
+    let is_ready =
+        |pod: &ObjectKey| input.observed.objects.get(pod).is_some_and(LiveObject::is_serving);
+    pods.filter(|pod| !is_ready(pod)).map(|pod| pod.name).collect()
+}
+
+/// True if all pods in `down` belong to `pool`. A rolling restart of the pool begins with its pods that are down.
+pub fn all_in_pool(pool: &DesiredPool, down: &BTreeSet<String>) -> bool {
+    down.iter().all(|pod| names::ordinal_in(&pool.stateful_set, pod).is_some())
+}
+
+/// True if stopping the member at `address` takes the database down: no other member serves clients, or the other voters have no
+/// majority.
+pub fn is_indispensable(
+    input: &PlanInput<'_>,
+    (cluster, pool): (&str, &DesiredPool),
+    topology: &Topology,
+    address: &str,
+) -> bool {
+    let pools = input.desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
+    let serving: u32 = pools.filter(|it| it.role.serves_clients()).map(DesiredPool::replicas).sum();
+    pool.role.serves_clients() && serving == 1
+        || topology.voters.contains_key(address) && topology.voters.len() <= 2
+}

@@ -1,0 +1,166 @@
+//! Kubernetes nodes: which pods they accept, and whether they are down.
+
+use db_engine::cluster::Role;
+use serde_json::{Value, json};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::stack::{PodOptions, Tier, Toleration};
+
+use crate::desired::{DesiredPool, storage};
+use crate::planner::facts::storage::claims;
+use crate::planner::input::PlanInput;
+use crate::planner::model::pool::PoolModel;
+
+/// Returns whether a node accepts a pool's pods now, given its labels, taints and cordon.
+pub fn accepts_pods(node: &LiveObject, pod: &PodOptions) -> bool {
+    why_unschedulable(node, pod).is_none()
+        && untolerated_taints(node, pod).next().is_none()
+        && !is_cordoned(node, pod)
+}
+
+/// True if a node is cordoned and the pods do not tolerate that. Checks the cordon itself, because its taint appears later.
+fn is_cordoned(node: &LiveObject, pod: &PodOptions) -> bool {
+    if !node.as_node().is_cordoned() {
+        return false;
+    }
+    let cordon = json!({ "key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule" });
+    !pod.tolerations.iter().any(|toleration| tolerates(toleration, &cordon))
+}
+
+fn untolerated_taints<'a>(
+    node: &'a LiveObject,
+    pod: &'a PodOptions,
+) -> impl Iterator<Item = &'a Value> {
+    let blocks_pods =
+        |taint: &&Value| matches!(taint["effect"].as_str(), Some("NoSchedule" | "NoExecute"));
+    node.as_node()
+        .taints()
+        .filter(blocks_pods)
+        .filter(|taint| !pod.tolerations.iter().any(|toleration| tolerates(toleration, taint)))
+}
+
+pub enum NodeRejection {
+    MissingLabel {
+        name: String,
+        value: String,
+    },
+    Taint {
+        key: String,
+        value: String,
+        effect: String,
+    },
+    /// The node does not match the required node affinity in `pod.patch`.
+    Affinity,
+}
+
+/// Returns why a node rejects a pool's pods. Ignores temporary conditions.
+pub fn why_unschedulable(node: &LiveObject, pod: &PodOptions) -> Option<NodeRejection> {
+    let missing_label =
+        pod.node_selector.iter().find(|(name, value)| node.label(name) != Some(value));
+    if let Some((name, value)) = missing_label {
+        return Some(NodeRejection::MissingLabel { name: name.clone(), value: value.clone() });
+    }
+    if !pod.patch.allows_node(&node.value) {
+        return Some(NodeRejection::Affinity);
+    }
+    // Kubernetes adds its own taints only while a node is unhealthy or cordoned.
+    let taint = untolerated_taints(node, pod).find(|taint| !is_built_in(taint))?;
+    let text = |name: &str| taint[name].as_str().unwrap_or_default();
+    let [key, value, effect] = ["key", "value", "effect"].map(|name| text(name).to_owned());
+    Some(NodeRejection::Taint { key, value, effect })
+}
+
+fn is_built_in(taint: &Value) -> bool {
+    taint["key"].as_str().is_some_and(|key| key.starts_with("node.kubernetes.io/"))
+}
+
+/// Returns whether a toleration matches a taint, as Kubernetes defines for `v1.Toleration`.
+fn tolerates(toleration: &Toleration, taint: &Value) -> bool {
+    let Toleration { key, operator, value, effect, .. } = toleration;
+    let is_any = operator.as_deref() == Some("Exists");
+    let taint_field = |name: &str| taint[name].as_str().unwrap_or_default();
+    effect.as_deref().is_none_or(|effect| effect.is_empty() || effect == taint_field("effect"))
+        && match key.as_deref().unwrap_or_default() {
+            "" => is_any,
+            key => key == taint_field("key"),
+        }
+        && (is_any || value.as_deref().unwrap_or_default() == taint_field("value"))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PodNodeState {
+    Unscheduled,
+    /// The pod's node is Ready, or tsinfra has not read the node's status.
+    Ready,
+    /// The node is `NotReady` or was deleted.
+    Down,
+}
+
+pub fn node_state(input: &PlanInput<'_>, pod: &LiveObject) -> PodNodeState {
+    let Some(node) = pod.as_pod().node_name() else { return PodNodeState::Unscheduled };
+    match input.observed.node(node) {
+        Some(live) if !live.is_some_and(LiveObject::is_ready) => PodNodeState::Down,
+        _ => PodNodeState::Ready,
+    }
+}
+
+/// Returns whether a node is `NotReady` or deleted. False if no nodes were observed.
+fn is_node_down(input: &PlanInput<'_>, node_name: &str) -> bool {
+    let has_nodes = input.observed.of_kind(Kind::Node).next().is_some();
+    has_nodes && !input.observed.objects.nodes_named(node_name).any(|(_, live)| live.is_ready())
+}
+
+/// Returns whether a PVC's volume is on a node that is `NotReady` or deleted.
+pub fn is_claim_on_down_node(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
+    let live = input.observed.objects.get(claim);
+    let volume = live.and_then(|live| claims::volume_of(input, live));
+    volume.is_some_and(|(_, volume)| is_volume_on_down_node(input, &volume.value))
+}
+
+/// Returns whether a volume is tied to a node that is `NotReady` or deleted.
+pub fn is_volume_on_down_node(input: &PlanInput<'_>, volume: &Value) -> bool {
+    let node_name = storage::node_of_volume(volume);
+    node_name.is_some_and(|node_name| is_node_down(input, node_name))
+}
+
+/// Returns whether a member is lost with the node of its pod or of one of its volumes. A member whose volumes are not
+/// tied to a node is not lost, because it can start on another node.
+pub fn is_lost_with_node(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32) -> bool {
+    let claims = claims::for_member(input, &pool.stateful_set, ordinal);
+    if claims.iter().any(|(claim, _)| is_claim_on_down_node(input, claim)) {
+        return true;
+    }
+    let is_bound = |claim| storage::node_of_claim(input.observed, claim).is_some();
+    let pod = input.observed.objects.get(&names::pod(&pool.stateful_set, ordinal));
+    pod.is_some_and(|pod| node_state(input, pod) == PodNodeState::Down)
+        && (claims.iter().any(|(claim, _)| is_bound(claim))
+            || input.model.pool(&pool.stateful_set).is_none_or(|pool| has_local_tier(input, pool)))
+}
+
+/// True if a pool's data volumes are tied to nodes. A pool's other volumes are tied to nodes exactly if its data volumes are.
+pub fn has_node_local_volumes(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
+    let mut claims = pool.members.iter().flat_map(|member| &member.claims);
+    has_local_tier(input, pool)
+        || claims.any(|(claim, _)| storage::node_of_claim(input.observed, claim).is_some())
+}
+
+/// Returns whether a control pool has a running majority, and its other members are down only because of failed nodes.
+/// Waiting would not restore those members, and nothing else needs them.
+pub fn has_quorum_despite_failed_nodes(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+    let members = input.model.pool(&pool.stateful_set).into_iter().flat_map(|it| &it.members);
+    let (ready, down): (Vec<_>, Vec<_>) = members.partition(|member| member.is_serving());
+    pool.role == Role::Control
+        && !down.is_empty()
+        && ready.len() > down.len()
+        && down.into_iter().all(|member| {
+            // Once the Node object is deleted, Kubernetes starts the member elsewhere.
+            let node = member.node.and_then(|node| input.observed.node(node).flatten());
+            is_lost_with_node(input, pool, member.ordinal)
+                || node.is_some_and(|node| !node.is_ready())
+        })
+}
+
+fn has_local_tier(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
+    input.stack.storage.get(&pool.declared.data.tier).is_none_or(Tier::is_local)
+}

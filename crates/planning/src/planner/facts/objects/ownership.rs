@@ -1,0 +1,107 @@
+//! Determines which objects the stack owns.
+
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey};
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::stack::Stack;
+
+use crate::desired::protection;
+use crate::planner::input::PlanInput;
+
+/// Returns whether the stack owns a live object, according to the state or else the object's labels.
+pub fn is_managed(stack: &Stack, observed: &Observed, key: &ObjectKey, live: &LiveObject) -> bool {
+    let item = observed.inventory.as_ref().and_then(|inventory| inventory.items.get(key));
+    match item.filter(|item| !item.uid.is_empty() && item.uid == live.uid()) {
+        Some(item) => !item.released,
+        None => {
+            live.has_stack_labels(&stack.name, &stack.namespace, key)
+                && !belongs_to_foreign_set(stack, observed, key)
+        }
+    }
+}
+
+/// True if a PVC belongs to an existing StatefulSet that the stack does not own. The PVC's labels are unreliable then: after
+/// `tsinfra forget`, a StatefulSet keeps creating PVCs with the stack's labels.
+fn belongs_to_foreign_set(stack: &Stack, observed: &Observed, key: &ObjectKey) -> bool {
+    let Some(set) = stack.names.set_of_claim(key) else { return false };
+    observed.objects.get(&set).is_some_and(|live| !is_managed(stack, observed, &set, live))
+}
+
+/// True if the stack owns a live object, or if the object still has the stack's labels, as it may after `tsinfra forget`.
+pub fn is_managed_or_labeled(
+    stack: &Stack,
+    observed: &Observed,
+    key: &ObjectKey,
+    live: &LiveObject,
+) -> bool {
+    is_managed(stack, observed, key, live)
+        || live.has_stack_labels(&stack.name, &stack.namespace, key)
+}
+
+/// Returns whether a plan may change a live object: the stack owns it, and it is not terminating.
+pub fn can_modify(stack: &Stack, observed: &Observed, key: &ObjectKey, live: &LiveObject) -> bool {
+    is_managed(stack, observed, key, live) && !live.is_terminating()
+}
+
+/// Returns the stack's live objects of the kinds that the state tracks. This excludes temporary helper Jobs.
+pub fn owned<'a>(
+    input: &PlanInput<'a>,
+) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+    let input = *input;
+    input.observed.objects.iter().filter(move |(key, live)| is_owned(&input, key, live))
+}
+
+pub fn owned_by_cluster<'a>(
+    input: &PlanInput<'a>,
+    cluster: &str,
+) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+    let input = *input;
+    input
+        .observed
+        .objects
+        .of_cluster(cluster)
+        .filter(move |(key, live)| is_owned(&input, key, live))
+}
+
+fn is_owned(input: &PlanInput<'_>, key: &ObjectKey, live: &LiveObject) -> bool {
+    key.kind.is_ownable() && is_managed(input.stack, input.observed, key, live)
+}
+
+/// Returns the clusters that still have a StatefulSet or a PVC, possibly with duplicates.
+pub fn remaining_clusters<'a>(input: &PlanInput<'a>) -> impl Iterator<Item = &'a str> {
+    let member_objects = owned(input)
+        .filter(|(key, _)| matches!(key.kind, Kind::StatefulSet | Kind::PersistentVolumeClaim));
+    member_objects.filter_map(|(_, live)| live.label(LABEL_CLUSTER))
+}
+
+pub fn pods_of_cluster<'a>(
+    input: &PlanInput<'a>,
+    cluster: &str,
+) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> {
+    let stack = &input.stack.name;
+    let all = input.observed.objects.of_cluster(cluster);
+    all.filter(move |(key, pod)| key.kind == Kind::Pod && pod.label(LABEL_STACK) == Some(stack))
+}
+
+/// Returns the objects for `tsinfra forget` to release: those that the stack owns, and those left labeled by an interrupted run.
+pub fn releasable<'a>(
+    input: &PlanInput<'a>,
+) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+    let items = input.observed.inventory.as_ref().map(|inventory| &inventory.items);
+    let stack = &input.stack.name;
+    let is_partly_released = move |key: &ObjectKey, live: &LiveObject| {
+        items.and_then(|items| items.get(key)).is_some_and(|item| item.released)
+            && live.label(LABEL_STACK) == Some(stack)
+    };
+    let (stack, observed) = (input.stack, input.observed);
+    observed.objects.iter().filter(move |(key, live)| {
+        key.kind.is_managed()
+            && (is_managed(stack, observed, key, live) || is_partly_released(key, live))
+    })
+}
+
+/// True if the stack file, the live cluster or the state enables deletion protection. Removing a cluster from the stack file
+/// therefore does not remove its protection.
+pub fn is_protected(input: &PlanInput<'_>, cluster: &str) -> bool {
+    input.stack.clusters.get(cluster).is_some_and(|cluster| cluster.protect == Some(true))
+        || protection::is_set(input.stack, input.observed, cluster)
+}

@@ -1,0 +1,98 @@
+//! Maps each object to its cluster, pool and tier.
+
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, LABEL_TIER, ObjectKey};
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::plan::selection::{ObjectOwner, ObjectOwners};
+use tsinfra_model::stack::Stack;
+use tsinfra_model::stack::addresses::ResourceAddress;
+
+use crate::desired::{Desired, preparation};
+use crate::planner::facts::objects::ownership;
+
+/// Returns the cluster, pool and tier of every object that a plan may affect. The labels of a desired object and of the
+/// live object with the same name are combined.
+pub fn parts(stack: &Stack, desired: &Desired, observed: &Observed) -> ObjectOwners {
+    let mut parts = ObjectOwners::new();
+    for (key, object) in &desired.objects {
+        if let Some(helper) = preparation::preparation(stack, &object.manifest) {
+            let labels = |name: &str| helper.manifest["metadata"]["labels"][name].as_str();
+            parts.insert(helper.job.clone(), from_labels(stack, labels));
+        }
+        let labels = |name: &str| object.manifest["metadata"]["labels"][name].as_str();
+        parts.insert(key.clone(), from_labels(stack, labels));
+    }
+    for (key, live) in &observed.objects {
+        let ours = key.kind == Kind::Namespace && key.name == stack.namespace
+            || ownership::is_managed_or_labeled(stack, observed, key, live);
+        if ours || parts.contains_key(key) {
+            fill_missing(
+                parts.entry(key.clone()).or_default(),
+                from_labels(stack, |name| live.label(name)),
+            );
+        }
+        if ours && key.kind == Kind::Pod {
+            add_pod_stateful_set(stack, &mut parts, key, live);
+        }
+    }
+    add_unowned_pvcs(&mut parts, observed);
+    add_bound_volumes(&mut parts, observed);
+    parts
+}
+
+/// Assigns each unowned PVC to the pool that would use it.
+fn add_unowned_pvcs(parts: &mut ObjectOwners, observed: &Observed) {
+    for (claim, _) in observed.of_kind(Kind::PersistentVolumeClaim) {
+        if let Some(part) =
+            observed.names().set_of_claim(claim).and_then(|set| parts.get(&set)).cloned()
+        {
+            parts.entry(claim.clone()).or_insert(part);
+        }
+    }
+}
+
+/// Reads an object's cluster, pool and tier from its labels, and translates any that were renamed to their current names.
+fn from_labels<'a>(stack: &Stack, label: impl Fn(&str) -> Option<&'a str>) -> ObjectOwner {
+    let cluster = label(LABEL_CLUSTER);
+    let pool = cluster.zip(label(LABEL_POOL)).map(|(of, pool)| stack.pool_address(of, pool));
+    let name = |address: ResourceAddress| address.name().to_owned();
+    ObjectOwner {
+        cluster: cluster.map(|cluster| name(stack.cluster_address(cluster))),
+        pool: pool.map(name),
+        tier: label(LABEL_TIER).map(|tier| name(stack.tier_address(tier))),
+    }
+}
+
+fn fill_missing(part: &mut ObjectOwner, more: ObjectOwner) {
+    part.cluster = part.cluster.take().or(more.cluster);
+    part.pool = part.pool.take().or(more.pool);
+    part.tier = part.tier.take().or(more.tier);
+}
+
+/// Records the cluster and pool of a pod's StatefulSet. A step may wait for a StatefulSet that has only terminating pods left.
+fn add_pod_stateful_set(
+    stack: &Stack,
+    parts: &mut ObjectOwners,
+    pod: &ObjectKey,
+    live: &LiveObject,
+) {
+    if let (Some(cluster), Some(pool)) = (live.label(LABEL_CLUSTER), live.label(LABEL_POOL)) {
+        let name = stack.names.set_name(cluster, pool);
+        let set = ObjectKey { kind: Kind::StatefulSet, name, ..pod.clone() };
+        fill_missing(parts.entry(set).or_default(), from_labels(stack, |name| live.label(name)));
+    }
+}
+
+/// Gives each bound volume the cluster, pool and tier of its PVC, because dynamically provisioned volumes lack stack labels.
+fn add_bound_volumes(parts: &mut ObjectOwners, observed: &Observed) {
+    let bound: Vec<(ObjectKey, ObjectOwner)> = observed
+        .of_kind(Kind::PersistentVolumeClaim)
+        .filter_map(|(claim, live)| {
+            let volume =
+                ObjectKey::cluster_scoped(Kind::PersistentVolume, live.as_claim().volume_name()?);
+            Some((volume, parts.get(claim)?.clone()))
+        })
+        .collect();
+    for (volume, part) in bound {
+        fill_missing(parts.entry(volume).or_default(), part);
+    }
+}

@@ -1,0 +1,67 @@
+//! Immutable fields that tsinfra changes by re-creating a StorageClass, or a StatefulSet while its pods keep running.
+
+use serde_json::Value;
+use tsinfra_model::k8s::fields::path::covers;
+use tsinfra_model::k8s::object::{Kind, ObjectKey, claim_templates};
+use tsinfra_model::k8s::views::{
+    ClaimView, StatefulSetView, claim_requests_mut, copy_immutable_policies,
+};
+use tsinfra_model::plan::FieldChange;
+use tsinfra_model::plan::actions::expansion::bytes;
+
+use crate::planner::facts::storage::expansion::{
+    SizeChange, is_size_field, {self},
+};
+
+pub const POD_MANAGEMENT_POLICY_FIELD: &str = ".spec.podManagementPolicy";
+
+/// The field path of a StatefulSet's rolling update settings. Server-side apply cannot remove the field if another
+/// manager set it, and the API server rejects it together with `OnDelete`.
+const ROLLING_FIELD: &str = ".spec.updateStrategy.rollingUpdate";
+
+/// The reclaim policy of a StorageClass. Kubernetes reads it only when it provisions a volume.
+const RECLAIM_FIELD: &str = ".reclaimPolicy";
+
+fn needs_recreation(path: &str) -> bool {
+    is_size_field(path) || is_ordering_field(path) || path == RECLAIM_FIELD
+}
+
+/// Returns whether a field controls the order in which Kubernetes starts or restarts members.
+fn is_ordering_field(path: &str) -> bool {
+    path == POD_MANAGEMENT_POLICY_FIELD || covers(ROLLING_FIELD, path)
+}
+
+/// Returns the field changes that re-creating an object does not handle: those to mutable fields or to permanently fixed ones.
+pub fn without_recreated(fields: &[FieldChange]) -> Vec<FieldChange> {
+    fields.iter().filter(|field| !needs_recreation(&field.path)).cloned().collect()
+}
+
+pub fn is_required(key: &ObjectKey, fields: &[FieldChange]) -> bool {
+    match key.kind {
+        Kind::StatefulSet => {
+            expansion::size_change(key, fields) == SizeChange::Increase
+                || fields.iter().any(|field| is_ordering_field(&field.path))
+        }
+        Kind::StorageClass => fields.iter().any(|field| field.path == RECLAIM_FIELD),
+        _ => false,
+    }
+}
+
+/// Returns `manifest` with the fields that require re-creation copied from `other`, so that a dry run accepts it.
+pub fn with_immutable_fields_from(other: &Value, manifest: &Value) -> Value {
+    let mut manifest = manifest.clone();
+    copy_immutable_policies(other, &mut manifest);
+    let has_rolling_update =
+        |value: &Value| StatefulSetView(value).rolling_update().is_some_and(Value::is_object);
+    if has_rolling_update(&manifest) != has_rolling_update(other) {
+        manifest["spec"]["updateStrategy"] = other["spec"]["updateStrategy"].clone();
+    }
+    for (size, other) in claim_requests_mut(&mut manifest).zip(claim_templates(other)) {
+        if let (Some(size), Some(other)) = (size, ClaimView(other).request())
+            && size.as_str().map(bytes) != Some(bytes(other))
+        {
+            *size = other.into();
+        }
+    }
+    manifest
+}

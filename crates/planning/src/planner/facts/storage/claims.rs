@@ -1,0 +1,159 @@
+//! The PVCs of members, their volumes, and what deleting a PVC does to its data.
+
+use db_engine::cluster::VolumeContent;
+use db_engine::engine::{MemberState, TopologyMember};
+use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_TIER, ObjectKey};
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::plan::actions::volume::{held_claim_uid, is_held};
+use tsinfra_model::stack::quantity::Quantity;
+use tsinfra_model::stack::{Reclaim, RequestedOperation};
+
+use crate::desired::DesiredPool;
+use crate::planner::input::PlanInput;
+
+pub fn for_pool<'a>(
+    input: &PlanInput<'a>,
+    set: &ObjectKey,
+) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
+    input.observed.claims_of(set).collect()
+}
+
+pub fn for_member<'a>(
+    input: &PlanInput<'a>,
+    set: &ObjectKey,
+    ordinal: u32,
+) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
+    let claims = input.stack.names.claims(set, ordinal);
+    claims.iter().filter_map(|claim| input.observed.objects.get_key_value(claim)).collect()
+}
+
+/// Returns the existing PVCs of a declared pool that its members mount.
+pub fn mounted<'a>(
+    input: &PlanInput<'a>,
+    pool: &DesiredPool,
+) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+    let mut claims = for_pool(input, &pool.stateful_set);
+    claims.retain(|(key, _)| {
+        input.stack.names.content_of_claim(key).is_some_and(|it| pool.claims.contains(&it))
+    });
+    claims.into_iter()
+}
+
+pub enum DeletionEffect<'a> {
+    /// The data and the PVC are kept, for the given reason.
+    Kept(KeepReason),
+    NoData,
+    /// The data is deleted with this volume.
+    Purged(&'a ObjectKey, &'a LiveObject),
+}
+
+#[derive(Clone, Copy)]
+pub enum KeepReason {
+    TierRetains,
+    VolumeRetains,
+    /// Another PVC of the member belongs to a different database.
+    ForeignSibling,
+}
+
+/// Returns the effective reclaim policy of a PVC, from its tier and its StorageClass.
+fn reclaim_policy(input: &PlanInput<'_>, claim: &LiveObject) -> Reclaim {
+    let declared = claim.label(LABEL_TIER).and_then(|tier| input.stack.storage.get(tier));
+    let class = claim.as_claim().class_name().unwrap_or_default();
+    let live = input.observed.objects.get(&ObjectKey::cluster_scoped(Kind::StorageClass, class));
+    let live = live.and_then(|class| class.as_class().reclaim_policy());
+    match (declared.map(|tier| tier.reclaim), live) {
+        (Some(Reclaim::Delete), Some("Delete") | None) | (None, Some("Delete")) => Reclaim::Delete,
+        // Retain wins a conflict: data that was wrongly kept can still be deleted.
+        _ => Reclaim::Retain,
+    }
+}
+
+/// True if a PVC or a volume belongs to a local tier of the stack.
+pub fn is_local(input: &PlanInput<'_>, object: &LiveObject) -> bool {
+    let tier = object.label(LABEL_TIER).and_then(|tier| input.stack.storage.get(tier));
+    tier.is_some_and(|tier| tier.is_local())
+}
+
+pub fn deletion_effect<'a>(input: &PlanInput<'a>, claim: &LiveObject) -> DeletionEffect<'a> {
+    // A drill's provisioned volumes hold only a copy, so they are deleted whatever their reclaim policy.
+    let is_scratch =
+        matches!(input.stack.requested, RequestedOperation::Drill(_)) && !is_local(input, claim);
+    if reclaim_policy(input, claim) == Reclaim::Retain && !is_scratch {
+        return DeletionEffect::Kept(KeepReason::TierRetains);
+    }
+    match volume_of(input, claim) {
+        Some((key, volume)) if volume.as_volume().claim_uid() == Some(claim.uid()) => {
+            let retains = volume.as_volume().reclaim_policy() == Some("Retain");
+            if retains && !is_scratch && !is_held(&volume.value, claim.uid()) {
+                return DeletionEffect::Kept(KeepReason::VolumeRetains);
+            }
+            DeletionEffect::Purged(key, volume)
+        }
+        _ => DeletionEffect::NoData,
+    }
+}
+
+/// Returns the volume that a PVC is bound to, if the volume was observed.
+pub fn volume_of<'a>(
+    input: &PlanInput<'a>,
+    claim: &LiveObject,
+) -> Option<(&'a ObjectKey, &'a LiveObject)> {
+    let name = claim.as_claim().volume_name()?;
+    input.observed.objects.get_key_value(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name))
+}
+
+/// Returns the capacity of a volume, in bytes.
+pub fn volume_bytes(volume: &LiveObject) -> u64 {
+    let size = volume.as_volume().capacity().unwrap_or_default();
+    size.parse::<Quantity>().map_or(0, |size| size.bytes())
+}
+
+/// For a volume that tsinfra has marked for deletion, returns the key and UID of its PVC, if `claimRef` still names that PVC.
+pub fn released_claim(volume: &LiveObject) -> Option<(ObjectKey, &str)> {
+    let uid = held_claim_uid(&volume.value)?;
+    if volume.as_volume().claim_uid() != Some(uid) {
+        return None;
+    }
+    Some((volume.claim_ref()?, uid))
+}
+
+/// True if tsinfra has marked a volume for deletion together with its PVC. Such a volume belongs to the PVC, not to a tier.
+pub fn is_held_for_claim(key: &ObjectKey, live: &LiveObject) -> bool {
+    key.kind == Kind::PersistentVolume && held_claim_uid(&live.value).is_some()
+}
+
+/// True if a member has new, empty volumes while the database still expects the member that used the old ones. The new PVCs carry
+/// no member ID, and the state has a different UID for at least one of them.
+pub fn has_new_volumes(
+    observed: &Observed,
+    pool: &DesiredPool,
+    (ordinal, member): (u32, &TopologyMember),
+) -> bool {
+    let claims =
+        VolumeContent::ESSENTIAL.map(|it| pool.names.claim(&pool.stateful_set, it, ordinal));
+    let existing: Vec<(&ObjectKey, &LiveObject)> =
+        claims.iter().filter_map(|claim| Some((claim, observed.objects.get(claim)?))).collect();
+    let is_without_id =
+        |(_, claim): &(&ObjectKey, &LiveObject)| claim.annotation(ANNOTATION_MEMBER).is_none();
+    let items = observed.inventory.as_ref().map(|inventory| &inventory.items);
+    let has_new_uid = |(key, claim): &(&ObjectKey, &LiveObject)| {
+        let item = items.and_then(|items| items.get(*key));
+        item.is_some_and(|item| item.is_expected() && (item.recreated || item.uid != claim.uid()))
+    };
+    member.state == MemberState::Unknown
+        && !existing.is_empty()
+        && existing.iter().all(|(key, claim)| has_different_volume(observed, key, claim))
+        && existing.iter().all(is_without_id)
+        && existing.iter().any(has_new_uid)
+}
+
+/// True if a re-created PVC has a different volume than its predecessor: the volume is newer than the PVC, or the old volume also
+/// exists. False for a manually rebound volume, which is older than the PVC and is its only volume.
+fn has_different_volume(observed: &Observed, key: &ObjectKey, claim: &LiveObject) -> bool {
+    let Some(name) = claim.as_claim().volume_name() else { return false };
+    let created_at = |live: &LiveObject| live.metadata().created_at().map(str::to_owned);
+    let volume = observed.objects.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name));
+    let mut volumes = observed.objects.volumes_for(key);
+    volume.is_some_and(|volume| created_at(volume) >= created_at(claim))
+        || volumes.any(|(it, _)| it.name != name)
+}

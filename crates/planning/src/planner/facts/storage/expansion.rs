@@ -1,0 +1,129 @@
+//! Volume expansion of PVCs.
+
+use db_engine::cluster::VolumeContent;
+use serde_json::Value;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::views::ClaimView;
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::FieldChange;
+use tsinfra_model::plan::actions::expansion::bytes;
+use tsinfra_model::plan::step::{StepId, StepName};
+
+use crate::desired::DesiredPool;
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::claims;
+use crate::planner::input::PlanInput;
+
+/// The field path of the storage request of a PVC or PVC template.
+const REQUEST_FIELD: &str = ".spec.resources.requests.storage";
+
+/// Returns the size of a StatefulSet's data PVC template, in bytes.
+pub fn data_bytes(input: &PlanInput<'_>, set: &Value) -> u64 {
+    let template = input.stack.names.claim_template(set, VolumeContent::Data);
+    template.and_then(|it| ClaimView(it).request()).map_or(0, bytes)
+}
+
+pub struct ClaimExpansion<'a> {
+    pub(crate) key: &'a ObjectKey,
+    pub(crate) live: &'a LiveObject,
+    pub(crate) from: &'a str,
+    pub(crate) to: &'a str,
+}
+
+impl ClaimExpansion<'_> {
+    fn is_undersized(&self) -> bool {
+        let capacity = self.live.as_claim().capacity().map(bytes);
+        self.needs_larger_request() || capacity.is_some_and(|capacity| capacity < bytes(self.to))
+    }
+
+    pub fn needs_larger_request(&self) -> bool {
+        bytes(self.from) < bytes(self.to)
+    }
+}
+
+/// Returns the PVCs of a pool whose request or capacity is below the desired size.
+pub fn expansions<'a>(input: &PlanInput<'a>, pool: &DesiredPool) -> Vec<ClaimExpansion<'a>> {
+    claim_sizes(input, pool).filter(ClaimExpansion::is_undersized).collect()
+}
+
+/// Returns the PVCs of a pool's desired members, each with its desired size.
+pub fn claim_sizes<'a>(
+    input: &PlanInput<'a>,
+    pool: &DesiredPool,
+) -> impl Iterator<Item = ClaimExpansion<'a>> + use<'a> {
+    let (stack, observed, members) = (input.stack, input.observed, pool.replicas());
+    let set = input.desired.objects.get(&pool.stateful_set).map(|object| &object.manifest);
+    claims::for_pool(input, &pool.stateful_set)
+        .into_iter()
+        .filter(move |(key, _)| names::ordinal(key).is_some_and(|ordinal| ordinal < members))
+        .filter(move |(key, live)| ownership::is_managed(stack, observed, key, live))
+        .filter_map(move |(key, live)| {
+            let template = stack.names.template_of_claim(set?, key)?;
+            let to = ClaimView(template).request()?;
+            Some(ClaimExpansion {
+                key,
+                live,
+                from: live.as_claim().request().unwrap_or_default(),
+                to,
+            })
+        })
+}
+
+/// Returns the field change to show for a PVC expansion: the storage request, or the capacity if the request is already raised.
+pub fn fields(claim: &ClaimExpansion<'_>) -> Vec<FieldChange> {
+    let capacity = claim.live.as_claim().capacity().unwrap_or_default();
+    let (path, before) = match claim.needs_larger_request() {
+        true => (REQUEST_FIELD, claim.from),
+        false => (".status.capacity.storage", capacity),
+    };
+    vec![FieldChange {
+        path: path.to_owned(),
+        before: Some(before.into()),
+        after: Some(claim.to.into()),
+        drifted_by: None,
+    }]
+}
+
+/// Returns whether a PVC's pod exists, as well as the StatefulSet that would re-create the pod.
+pub fn has_member(input: &PlanInput<'_>, pool: &DesiredPool, claim: &ObjectKey) -> bool {
+    let pod = names::ordinal(claim).map(|ordinal| names::pod(&pool.stateful_set, ordinal));
+    let pod = pod.and_then(|pod| input.observed.objects.get(&pod));
+    input.observed.objects.contains_key(&pool.stateful_set)
+        && pod.is_some_and(|live| !live.is_terminating())
+}
+
+pub fn expand_id(claim: &ObjectKey) -> StepId {
+    StepName::Expand(claim).into()
+}
+
+/// Whether a StatefulSet's desired volume size is equal to, larger than or smaller than its live volume size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SizeChange {
+    Unchanged,
+    Increase,
+    Decrease,
+}
+
+pub fn size_change(key: &ObjectKey, fields: &[FieldChange]) -> SizeChange {
+    let size = |value: &Option<Value>| value.as_ref().and_then(Value::as_str).map_or(0, bytes);
+    let is_stateful_set = |_: &&FieldChange| key.kind == Kind::StatefulSet;
+    let sizes: Vec<(u64, u64)> = fields
+        .iter()
+        .filter(is_stateful_set)
+        .filter(|field| is_size_field(&field.path))
+        .map(|field| (size(&field.before), size(&field.after)))
+        .collect();
+    match () {
+        () if sizes.iter().any(|(before, after)| before > after) => SizeChange::Decrease,
+        () if sizes.iter().any(|(before, after)| before < after) => SizeChange::Increase,
+        () => SizeChange::Unchanged,
+    }
+}
+
+/// Returns whether a path is the storage request of a StatefulSet's PVC template.
+pub fn is_size_field(path: &str) -> bool {
+    let template_path = path.strip_prefix(".spec.volumeClaimTemplates[");
+    let (number, rest) = template_path.and_then(|rest| rest.split_once(']')).unwrap_or_default();
+    rest == REQUEST_FIELD && number.bytes().all(|it| it.is_ascii_digit())
+}

@@ -1,0 +1,113 @@
+//! Required topology spread: Kubernetes never schedules a member on a node that has more of the pool's members than
+//! another eligible node.
+
+use std::collections::BTreeMap;
+
+use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::k8s::views::StatefulSetView;
+use tsinfra_model::stack::{PodOptions, Spread};
+
+use crate::desired::spread::layout::{PoolLayout, domain};
+use crate::desired::storage::{
+    hostname, {self},
+};
+use crate::planner::facts::objects::nodes;
+use crate::planner::facts::storage::{directories, free_volumes};
+use crate::planner::input::PlanInput;
+use crate::planner::model::pool::PoolModel;
+
+/// The number of a pool's members on each node.
+pub struct PoolSpread(pub BTreeMap<String, usize>);
+
+impl PoolSpread {
+    /// Counts a pool's members on each node. `None` if the pool's topology spread constraint is not `DoNotSchedule`.
+    pub fn for_pool(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<Self> {
+        if StatefulSetView(pool.manifest).template().spread_policy() != Some("DoNotSchedule") {
+            return None;
+        }
+        Some(Self::on_nodes(input, pool))
+    }
+
+    fn on_nodes(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Self {
+        let mut members: BTreeMap<String, usize> = BTreeMap::new();
+        for member in &pool.members {
+            let member_claims = member.storage.iter().map(|volume| &volume.key);
+            let with_volume =
+                member_claims.filter(|claim| !free_volumes::is_without_volume(input, claim));
+            // All volumes of a member are on one node.
+            let node = with_volume
+                .filter_map(|claim| storage::node_of_claim(input.observed, claim))
+                .next();
+            if let Some(node) = node {
+                let node = storage::resolve_hostname(input.observed, node)
+                    .unwrap_or_else(|| node.to_owned());
+                *members.entry(node).or_default() += 1;
+            }
+        }
+        Self(members)
+    }
+
+    /// Adds a count of zero for each node that accepts the pool's pods but has none of its members.
+    pub fn with_empty_nodes(mut self, input: &PlanInput<'_>, options: &PodOptions) -> Self {
+        let nodes = input.observed.of_kind(Kind::Node);
+        for (key, live) in nodes.filter(|(_, live)| nodes::accepts_pods(live, options)) {
+            self.0.entry(hostname(key, live)).or_default();
+        }
+        self
+    }
+
+    /// Lowers each node's capacity in `slots` to what kube-scheduler's `PodTopologySpread` allows with a `maxSkew` of 1: at most
+    /// one member more than the node that fills up first.
+    pub fn limit(&self, slots: &mut BTreeMap<String, usize>) {
+        let with_slots = slots.iter().filter(|(_, slots)| **slots > 0).map(|(name, _)| name);
+        let when_full = |name: &String| self.members_on(name) + slots.get(name).unwrap_or(&0);
+        let Some(fewest) = self.0.keys().chain(with_slots).map(when_full).min() else { return };
+        for (name, slots) in slots {
+            *slots = (fewest + 1).saturating_sub(self.members_on(name)).min(*slots);
+        }
+    }
+
+    pub fn members_on(&self, node: &str) -> usize {
+        self.0.get(node).copied().unwrap_or(0)
+    }
+}
+
+/// Lowers each node's capacity in `slots` to what the cluster's `spread` allows: one member per node, or even zones.
+pub fn limit_to_spread_key(
+    input: &PlanInput<'_>,
+    pool: &PoolModel<'_>,
+    slots: &mut BTreeMap<String, usize>,
+) {
+    let Some(spread) = pool.cluster.spread else { return };
+    let members = PoolSpread::on_nodes(input, pool);
+    if spread == Spread::Node {
+        for (node, slots) in slots {
+            *slots = usize::from(*slots > 0 && members.members_on(node) == 0);
+        }
+        return;
+    }
+    let layout =
+        PoolLayout::new(input.observed, &pool.cluster.name, &pool.stateful_set, pool.manifest);
+    if !layout.rules.iter().any(|rule| rule.level == Spread::Zone) {
+        return;
+    }
+    let node = |name: &str| directories::find_node(input.observed, name);
+    // The scheduler counts only the nodes that accept the pod now.
+    let zone =
+        |name: &str| domain(node(name).filter(|it| layout.mismatch(it).is_none())?, Spread::Zone);
+    let by_zone = |by_node: &BTreeMap<String, usize>| {
+        let zones = layout.open_nodes().iter().filter_map(|node| domain(node, Spread::Zone));
+        let mut sums: BTreeMap<String, usize> = zones.map(|it| (it.to_owned(), 0)).collect();
+        for (zone, count) in by_node.iter().filter_map(|(node, it)| Some((zone(node)?, it))) {
+            *sums.entry(zone.to_owned()).or_default() += count;
+        }
+        sums
+    };
+    let mut room = by_zone(slots);
+    PoolSpread(by_zone(&members.0)).limit(&mut room);
+    for (node, slots) in slots {
+        let left = zone(node).and_then(|zone| room.get_mut(zone));
+        *slots = left.as_deref().map_or(0, |left| (*left).min(*slots));
+        left.into_iter().for_each(|left| *left -= *slots);
+    }
+}

@@ -1,0 +1,111 @@
+//! The free and released volumes of one tier, and the PVCs that need a volume.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::stack::Tier;
+
+use crate::planner::facts::membership::dead_member;
+use crate::planner::facts::objects::nodes;
+use crate::planner::facts::storage::free_volumes::{
+    member_claims, needs_volume, node_capacity, pools_on,
+};
+use crate::planner::facts::storage::{directories, recycling};
+use crate::planner::input::PlanInput;
+use crate::planner::model::pool::PoolModel;
+
+/// The volumes of a tier, and the PVCs that need one.
+pub struct TierVolumes<'a> {
+    pub needed: BTreeSet<ObjectKey>,
+    /// True if none of the tier's PVCs has a volume yet.
+    pub is_new: bool,
+    /// The unused volumes, including those that the plan creates.
+    pub free: Vec<&'a ObjectKey>,
+    /// The volumes that still hold the data of a deleted PVC. Kubernetes never rebinds them, so a member that depends
+    /// on one would wait indefinitely.
+    pub released: Vec<&'a ObjectKey>,
+    pub on_down_nodes: Vec<&'a ObjectKey>,
+}
+
+impl<'a> TierVolumes<'a> {
+    pub(crate) fn new(input: &PlanInput<'a>, tier: &Tier) -> Self {
+        let all = member_claims(input, tier);
+        let mut needed: BTreeSet<ObjectKey> =
+            all.iter().filter(|claim| needs_volume(input, claim)).cloned().collect();
+        let desired_volumes = input.desired.volumes_of(&tier.name);
+        let (mut free, mut released, mut on_down_nodes) = (Vec::new(), Vec::new(), Vec::new());
+        for (key, object) in desired_volumes {
+            let live = input.observed.objects.get(key);
+            match live.and_then(|live| Some((live, live.as_volume().phase()?))) {
+                // A volume becomes Bound shortly before its PVC does, and stays Bound briefly after the PVC is
+                // deleted.
+                Some((live, "Bound")) => match live.claim_ref() {
+                    Some(claim) if all.contains(&claim) && is_claim_gone(input, &claim, live) => {
+                        released.push(key);
+                    }
+                    Some(claim) if dead_member::is_volume_discarded(input, &claim) => {}
+                    claim => drop(claim.map(|claim| needed.remove(&claim))),
+                },
+                Some((_, "Released" | "Failed")) => released.push(key),
+                // `rules::directories` reports missing nodes for volumes that do not exist yet.
+                _ if match live {
+                    Some(live) => nodes::is_volume_on_down_node(input, &live.value),
+                    None => directories::is_on_unready_node(input, &object.manifest),
+                } =>
+                {
+                    on_down_nodes.push(key);
+                }
+                // The volume was deleted while bound, and the member still writes to its directory.
+                None if input.observed.objects.is_claimed(&key.name) => {}
+                // The volume is reserved for a PVC that does not need it now.
+                _ if live
+                    .and_then(LiveObject::claim_ref)
+                    .is_some_and(|claim| !needed.contains(&claim)) => {}
+                _ => free.push(key),
+            }
+        }
+        Self { is_new: needed.len() == all.len(), needed, free, released, on_down_nodes }
+    }
+
+    /// Returns the released volumes to recycle: as many as are needed, among those that the user has consented to wipe.
+    /// Prefers volumes on nodes that have a member's other volumes.
+    pub fn recycled(&self, input: &PlanInput<'_>, tier: &Tier) -> Vec<&'a ObjectKey> {
+        let mut consented = self.released.clone();
+        consented.retain(|key| {
+            input.consents.contains(&key.to_string())
+                && recycling::why_not_wipeable(input, tier, key).is_none()
+        });
+        if consented.is_empty() {
+            return consented;
+        }
+        let short: Vec<&PoolModel<'_>> = pools_on(input, tier)
+            .filter(|pool| node_capacity::needs_recycled_volumes(input, pool))
+            .collect();
+        let lacking = match short.is_empty() {
+            true => self.needed.len().saturating_sub(self.free.len()),
+            false => self.needed.len(),
+        };
+        let has_all = |volume: &ObjectKey| {
+            short
+                .iter()
+                .any(|pool| node_capacity::has_all_volumes_on_node(input, pool.declared, volume))
+        };
+        consented.sort_by_key(|volume| !has_all(volume));
+        consented.truncate(lacking);
+        consented
+    }
+
+    /// Returns the released volumes that may be wiped and re-created.
+    pub(super) fn recyclable(&self, input: &PlanInput<'_>, tier: &Tier) -> Vec<&'a ObjectKey> {
+        let recyclable =
+            |key: &&&ObjectKey| recycling::why_not_wipeable(input, tier, key).is_none();
+        self.released.iter().filter(recyclable).copied().collect()
+    }
+}
+
+/// Returns whether the PVC in a volume's `claimRef` was deleted or re-created.
+pub fn is_claim_gone(input: &PlanInput<'_>, claim: &ObjectKey, volume: &LiveObject) -> bool {
+    let live = input.observed.objects.get(claim);
+    live.is_none_or(|live| volume.as_volume().claim_uid() != Some(live.uid()))
+}

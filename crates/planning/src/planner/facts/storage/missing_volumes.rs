@@ -1,0 +1,199 @@
+//! Members that have lost some of their volumes and would start with incomplete data (safety rule 7). Kubernetes
+//! silently re-creates a missing PVC, so an empty PVC counts as missing.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::VolumeContent;
+use serde_json::Value;
+use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_FORCE_REMOVED, ObjectKey};
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+
+use crate::desired::{DesiredPool, storage};
+use crate::planner::facts::membership::dead_member;
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::retained_data;
+use crate::planner::input::PlanInput;
+
+/// True if a member needs a PVC that is missing or empty, and the plan does not replace that member.
+pub fn is_missing(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
+    incomplete_member(input, claim)
+        .is_some_and(|member| member.missing.contains(claim) && !member.is_replaced(input))
+}
+
+/// Returns whether a running member's PVC was re-created, so that it may lack the original data.
+pub fn is_recreated(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
+    incomplete_member(input, claim).is_some_and(|member| member.recreated.contains(claim))
+}
+
+fn incomplete_member(input: &PlanInput<'_>, claim: &ObjectKey) -> Option<IncompleteMember> {
+    let (_, _, pool) = input.desired.pool_of(&input.stack.names.set_of_claim(claim)?)?;
+    IncompleteMember::detect(input, pool, names::ordinal(claim)?)
+}
+
+/// A member that no longer has all its original volumes.
+pub struct IncompleteMember {
+    pub(crate) pod: ObjectKey,
+    /// The PVCs that still have their data.
+    pub kept: Vec<ObjectKey>,
+    /// The required PVCs that are missing or were replaced.
+    pub missing: Vec<ObjectKey>,
+    /// The PVCs that have data, but that the member would not mount.
+    pub unmounted: Vec<ObjectKey>,
+    /// The PVCs that the member mounts, but that may have been re-created without the original data.
+    pub recreated: Vec<ObjectKey>,
+    /// Two of the member's PVCs that are annotated with different member IDs, if any.
+    pub mismatched_claims: Option<(ObjectKey, ObjectKey)>,
+    /// Whether the member was marked for replacement, so that its data no longer matters.
+    pub is_force_removed: bool,
+    /// True if the member is known only from the state, because its database is unreachable.
+    pub is_only_in_inventory: bool,
+}
+
+impl IncompleteMember {
+    pub(crate) fn detect(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32) -> Option<Self> {
+        let pod = names::pod(&pool.stateful_set, ordinal);
+        let live_pod = input.observed.objects.get(&pod);
+        let has_member_id = |live: &LiveObject| live.annotation(ANNOTATION_MEMBER).is_some();
+        let is_bound = |live: &LiveObject| is_bound(input, live);
+        // A terminating PVC counts as long as a scheduled pod mounts it.
+        let is_mounted = |content: VolumeContent| {
+            live_pod.is_some_and(|live| {
+                live.as_pod().node_name().is_some() && mounted(live, pool).contains(&content)
+            })
+        };
+        let existing = |content: VolumeContent| {
+            let claim = input.stack.names.claim(&pool.stateful_set, content, ordinal);
+            let live = input.observed.objects.get(&claim).filter(|live| {
+                (!live.is_terminating() || is_mounted(content))
+                    && ownership::is_managed(input.stack, input.observed, &claim, live)
+            });
+            (claim, live)
+        };
+        let all = VolumeContent::ESSENTIAL.map(existing);
+        // Before a pod has run, only the bound volume shows that a PVC is a member's. If no PVC carries a member ID,
+        // as after `adopt`, use the database's member list.
+        let is_known = all.iter().any(|(_, live)| live.is_some_and(has_member_id));
+        let cluster = input.desired.pool_of(&pool.stateful_set).map(|(cluster, _, _)| cluster);
+        let is_listed = cluster.is_some_and(|cluster| {
+            input.observed.member(cluster, &pool.stateful_set, ordinal).listed.is_some()
+        });
+        let has_existed = is_listed || retained_data::has_leftover_data(input, pool, ordinal);
+        let has_kept = |live: &LiveObject| {
+            is_bound(live) && (has_member_id(live) || live_pod.is_none() || is_listed && !is_known)
+        };
+        let has_some = all.iter().any(|(_, live)| live.is_some_and(is_bound));
+        let is_kept = all.iter().any(|(_, live)| live.is_some_and(has_kept));
+        if !is_kept && (has_some || !has_existed) {
+            return None;
+        }
+        let required = match live_pod {
+            Some(live) => mounted(live, pool),
+            None => pool.claims.iter().copied().collect(),
+        };
+        let is_required = |claim: &ObjectKey| {
+            input
+                .stack
+                .names
+                .content_of_claim(claim)
+                .is_some_and(|content| required.contains(&content))
+        };
+        let mut member = Self {
+            pod,
+            kept: Vec::new(),
+            missing: Vec::new(),
+            unmounted: Vec::new(),
+            recreated: Vec::new(),
+            mismatched_claims: None,
+            is_force_removed: false,
+            is_only_in_inventory: !is_listed && !is_kept,
+        };
+        for (claim, live) in &all {
+            match live {
+                Some(live) if has_kept(live) => member.kept.push(claim.clone()),
+                // The data PVC is annotated last, so it may not have its IDs yet.
+                Some(live) if is_bound(live) && is_required(claim) => {
+                    let is_secondary =
+                        input.stack.names.content_of_claim(claim) != Some(VolumeContent::Data);
+                    member.recreated.extend(is_secondary.then(|| claim.clone()));
+                }
+                // A PVC that the stack does not own gets a separate refusal.
+                None if is_foreign(input, claim) => {}
+                _ if is_required(claim) && !retained_data::has_reserved_volume(input, claim) => {
+                    member.missing.push(claim.clone());
+                }
+                _ => {}
+            }
+            member.is_force_removed |=
+                live.is_some_and(|live| live.label(LABEL_FORCE_REMOVED).is_some());
+        }
+        if !has_stateful_set(input, pool) {
+            member.unmounted =
+                member.kept.iter().filter(|claim| !is_required(claim)).cloned().collect();
+        }
+        let mut ids = all
+            .iter()
+            .filter_map(|(claim, live)| Some((claim, (*live)?.annotation(ANNOTATION_MEMBER)?)));
+        if let (Some((one, id)), Some((other, other_id))) = (ids.next(), ids.next())
+            && id != other_id
+        {
+            member.mismatched_claims = Some((one.clone(), other.clone()));
+        }
+        let is_complete = member.missing.is_empty()
+            && member.unmounted.is_empty()
+            && member.recreated.is_empty()
+            && member.mismatched_claims.is_none();
+        (!is_complete).then_some(member)
+    }
+
+    /// Returns whether this plan replaces the member and discards its remaining data.
+    pub fn is_replaced(&self, input: &PlanInput<'_>) -> bool {
+        let mut claims = self.kept.iter().chain(&self.missing);
+        claims.any(|claim| dead_member::is_force_removed(input, claim))
+    }
+
+    /// Returns a predicate that accepts a volume manifest if the volume is on the same node as the member's remaining volumes.
+    pub fn volume_filter<'a>(
+        &'a self,
+        input: &'a PlanInput<'_>,
+    ) -> impl Fn(&Value) -> bool + use<'a> {
+        let node_of = |claim| storage::node_of_claim(input.observed, claim);
+        let nodes: BTreeSet<&str> = self.kept.iter().filter_map(node_of).collect();
+        move |manifest| {
+            self.kept.is_empty()
+                || storage::node_of_volume(manifest).is_some_and(|it| nodes.contains(it))
+        }
+    }
+}
+
+/// Returns the kinds of content for which a member's pod mounts a PVC.
+pub fn mounted(pod: &LiveObject, pool: &DesiredPool) -> BTreeSet<VolumeContent> {
+    let DesiredPool { stateful_set: set, names, .. } = pool;
+    let content = |name: &str| {
+        let claim =
+            ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.to_owned(), ..set.clone() };
+        names.content_of_claim(&claim).filter(|_| names.is_claim_of(&claim, set))
+    };
+    pod.as_pod().claim_names().filter_map(content).collect()
+}
+
+/// Returns whether a PVC is bound. Also checks the volumes, which record a binding shortly before the PVC does.
+pub fn is_bound(input: &PlanInput<'_>, claim: &LiveObject) -> bool {
+    let is_named = || {
+        let (namespace, name) = (claim.metadata().namespace()?, claim.metadata().name()?);
+        let key = ObjectKey::namespaced(Kind::PersistentVolumeClaim, namespace, name);
+        let mut volumes = input.observed.objects.volumes_for(&key);
+        volumes.find(|(_, live)| live.as_volume().claim_uid() == Some(claim.uid()))
+    };
+    claim.as_claim().volume_name().is_some() || is_named().is_some()
+}
+
+/// Returns whether a PVC exists and the stack does not own it.
+fn is_foreign(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
+    let live = input.observed.objects.get(claim);
+    live.is_some_and(|live| !ownership::is_managed(input.stack, input.observed, claim, live))
+}
+
+pub fn has_stateful_set(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+    input.observed.objects.contains_key(&pool.stateful_set)
+}

@@ -1,0 +1,86 @@
+//! Volumes that still hold the data of deleted PVCs.
+
+use tsinfra_model::inventory::InventoryItem;
+use tsinfra_model::k8s::object::{LABEL_TIER, ObjectKey};
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+
+use crate::desired::DesiredPool;
+use crate::planner::facts::membership::deleted_members;
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::recycling;
+use crate::planner::input::PlanInput;
+
+/// Returns whether a member of an unreachable database has lost a PVC, but not its data: the state lists the PVC, and
+/// its volume still exists. The state does not list the PVCs of a drained member.
+pub fn has_leftover_data(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32) -> bool {
+    let cluster = input.desired.pool_of(&pool.stateful_set).map(|(cluster, _, _)| cluster);
+    if cluster.is_some_and(|cluster| input.observed.topology(cluster).is_some())
+        || cluster.is_some_and(|cluster| deleted_members::is_partly_deleted(input, cluster))
+    {
+        return false;
+    }
+    let Some(inventory) = &input.observed.inventory else { return false };
+    pool.claims_of(ordinal).any(|claim| {
+        let exists = input.observed.objects.contains_key(&claim);
+        let item = inventory.items.get(&claim).filter(|_| !exists);
+        let volume = item.and_then(|item| leftover_volume(input, &claim, item));
+        volume.is_some_and(|volume| !input.consents.contains(&volume.to_string()))
+    })
+}
+
+/// True if a PVC that was deleted outside tsinfra must stay in the state, so that its member does not start without the data on
+/// the remaining volume. False if nothing else of the cluster remains: the cluster then counts as deleted, and the next cluster
+/// with that name is new.
+pub fn stays_in_state(input: &PlanInput<'_>, claim: &ObjectKey, item: &InventoryItem) -> bool {
+    if leftover_volume(input, claim, item).is_none() {
+        return false;
+    }
+    let pool = input.stack.names.set_of_claim(claim).and_then(|set| input.desired.pool_of(&set));
+    pool.is_some_and(|(cluster, _, pool)| {
+        let is_member = names::ordinal(claim).is_some_and(|ordinal| ordinal < pool.replicas());
+        is_member
+            && !deleted_members::is_partly_deleted(input, cluster)
+            && ownership::remaining_clusters(input).any(|left| left == cluster)
+    })
+}
+
+/// Returns the volume that still holds the data of a PVC that was deleted outside tsinfra.
+fn leftover_volume<'a>(
+    input: &PlanInput<'a>,
+    claim: &ObjectKey,
+    item: &InventoryItem,
+) -> Option<&'a ObjectKey> {
+    if !item.is_expected() || input.stack.names.is_log_claim(claim) {
+        return None;
+    }
+    let mut volumes = input.observed.objects.volumes_for(claim);
+    let found = volumes.find(|(_, live)| {
+        live.as_volume().claim_uid() == Some(&item.uid) && !live.is_terminating()
+    });
+    found.map(|(volume, _)| volume)
+}
+
+/// Returns whether a released volume can be wiped and reused with the user's consent.
+pub fn is_wipeable(input: &PlanInput<'_>, volume: &ObjectKey) -> bool {
+    let live = input.observed.objects.get(volume);
+    let tier = live.and_then(|live| input.stack.storage.get(live.label(LABEL_TIER)?));
+    tier.is_some_and(|tier| recycling::why_not_wipeable(input, tier, volume).is_none())
+}
+
+/// Returns the volume that still holds the data of a deleted PVC.
+pub fn previous_volume<'a>(input: &PlanInput<'a>, claim: &ObjectKey) -> Option<&'a ObjectKey> {
+    let was_bound = |live: &LiveObject| live.as_volume().claim_uid().is_some();
+    let volumes = input.observed.objects.volumes_for(claim).filter(|(_, live)| was_bound(live));
+    // An earlier PVC with this name, from a replaced member, may also have left a volume.
+    let known = input.observed.inventory.as_ref().and_then(|inventory| inventory.items.get(claim));
+    let known = known.map(|item| item.uid.as_str());
+    let last = volumes.min_by_key(|(_, live)| live.as_volume().claim_uid() != known);
+    last.map(|(volume, _)| volume)
+}
+
+/// True if an unbound volume's `claimRef` reserves it for a future PVC with the name of `claim`.
+pub fn has_reserved_volume(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
+    let mut volumes = input.observed.objects.volumes_for(claim);
+    volumes.any(|(_, live)| live.as_volume().claim_uid().is_none())
+}

@@ -1,0 +1,115 @@
+//! The result of a planner check: refusals, notes and suggested fixes, but never steps.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::drift::Drift;
+use tsinfra_model::plan::remedy::{MemberFix, Remedy};
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::{Change, FieldConflict, Refusal};
+
+use crate::planner::refusal::RefusalDraft;
+
+pub type Changes = BTreeMap<ObjectKey, Change>;
+
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct Findings {
+    pub refusals: BTreeSet<Refusal>,
+    /// Notes in the order in which they were first added.
+    pub notes: Vec<String>,
+    /// The objects that each note concerns, by note text. A partial plan omits a note if it includes none of those objects.
+    pub note_objects: BTreeMap<String, BTreeSet<ObjectKey>>,
+    /// The fixes that notes suggest for failed members, by pod name. The first note about a member wins.
+    noted_remedies: BTreeMap<String, Remedy>,
+    /// The fixes that refusals suggest for failed members, by pod name. The last refusal about a member wins.
+    refused_remedies: BTreeMap<String, Remedy>,
+    /// The `--consent` addresses that apply to something in the plan.
+    pub used_consents: BTreeSet<String>,
+    /// Fields that another field manager owns.
+    pub conflicts: BTreeSet<FieldConflict>,
+    pub drift: Vec<Drift>,
+}
+
+impl Findings {
+    pub fn block(
+        &mut self,
+        address: impl ToString,
+        rule: Rule,
+        reason: impl Into<String>,
+        help: impl Into<String>,
+    ) {
+        self.refuse(address, rule, RefusalDraft::new(reason, help));
+    }
+
+    /// Adds a refusal that may offer consents or a fix for a member.
+    pub fn refuse(&mut self, address: impl ToString, rule: Rule, refusal: RefusalDraft) {
+        let RefusalDraft { reason, help, consents, remedy } = refusal;
+        if let Some((member, fix)) = remedy.map(|it| *it) {
+            let refused = (rule == Rule::Replace).then(|| reason.clone());
+            self.refused_remedies.insert(member, Remedy { fix, refused });
+        }
+        let address = address.to_string();
+        self.refusals.insert(Refusal { address, rule, reason, help, consents });
+    }
+
+    /// Adds a note, unless it is a duplicate.
+    pub fn note(&mut self, text: String) {
+        if !self.notes.contains(&text) {
+            self.notes.push(text);
+        }
+    }
+
+    /// Adds a note and a fix for a member that will not recover automatically.
+    pub fn note_remedy(&mut self, member: &str, fix: MemberFix, text: String) {
+        self.noted_remedies.entry(member.to_owned()).or_insert(Remedy { fix, refused: None });
+        self.note(text);
+    }
+
+    /// Adds a note that concerns specific objects.
+    pub fn note_for<'a>(&mut self, objects: impl IntoIterator<Item = &'a ObjectKey>, text: String) {
+        self.note_objects.entry(text.clone()).or_default().extend(objects.into_iter().cloned());
+        self.note(text);
+    }
+
+    /// Appends the refusals, notes and fixes of a later check, as if each had been added to `self` directly.
+    pub fn merge(&mut self, later: Self) {
+        self.refusals.extend(later.refusals);
+        later.notes.into_iter().for_each(|text| self.note(text));
+        for (text, objects) in later.note_objects {
+            self.note_objects.entry(text).or_default().extend(objects);
+        }
+        for (member, remedy) in later.noted_remedies {
+            self.noted_remedies.entry(member).or_insert(remedy);
+        }
+        self.refused_remedies.extend(later.refused_remedies);
+        self.used_consents.extend(later.used_consents);
+        self.conflicts.extend(later.conflicts);
+        self.drift.extend(later.drift);
+    }
+
+    /// Appends the results of a later check, and returns true if that check refused something.
+    pub fn merge_refused(&mut self, later: Self) -> bool {
+        let is_refused = later.is_refused();
+        self.merge(later);
+        is_refused
+    }
+
+    pub fn is_refused(&self) -> bool {
+        !self.refusals.is_empty()
+    }
+
+    /// The fixes for members that will not recover automatically, by pod name. A refusal's fix overrides a note's.
+    pub fn remedies(&self) -> BTreeMap<String, Remedy> {
+        let all = self.noted_remedies.iter().chain(&self.refused_remedies);
+        all.map(|(member, remedy)| (member.clone(), remedy.clone())).collect()
+    }
+}
+
+impl FromIterator<Self> for Findings {
+    fn from_iter<I: IntoIterator<Item = Self>>(all: I) -> Self {
+        let mut found = Self::default();
+        all.into_iter().for_each(|later| found.merge(later));
+        found
+    }
+}

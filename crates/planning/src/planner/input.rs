@@ -1,0 +1,67 @@
+//! The planner's input.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::selection::MovedGroups;
+use tsinfra_model::plan::{PlanBasis, PlanPurpose};
+use tsinfra_model::stack::{RequestedOperation, Stack};
+use tsinfra_model::world::Preview;
+
+use crate::desired::Desired;
+use crate::desired::naming::Renames;
+use crate::planner::model::Model;
+
+/// The planner's complete input. The same input produces the same plan, byte for byte.
+#[derive(Clone, Copy)]
+pub struct PlanInput<'a> {
+    /// The stack's configuration. Renamed clusters, pools and tiers appear under their original names.
+    pub stack: &'a Stack,
+    /// The original and current names of the stack's clusters, pools and tiers.
+    pub naming: &'a Renames,
+    pub desired: &'a Desired,
+    pub observed: &'a Observed,
+    /// Each declared cluster, pool and member, combined with its desired and observed objects.
+    pub model: &'a Model<'a>,
+    pub previews: &'a BTreeMap<ObjectKey, Previewed>,
+    pub purpose: PlanPurpose,
+    /// The observed state that the plan is valid for.
+    pub basis: &'a PlanBasis,
+    /// The `--consent` addresses: `cluster.NAME`, or an object whose fields are taken over.
+    pub consents: &'a BTreeSet<String>,
+    /// The region groups that earlier plans of the same apply have moved.
+    pub moved: &'a MovedGroups,
+}
+
+impl PlanInput<'_> {
+    /// The pods of the members that the user has declared permanently lost, with `tsinfra replace` or `--consent Pod/...`.
+    pub fn declared_lost(&self) -> BTreeSet<ObjectKey> {
+        let consented = self.consents.iter().filter_map(|it| it.parse::<ObjectKey>().ok());
+        let mut pods: BTreeSet<ObjectKey> = consented.filter(|key| key.kind == Kind::Pod).collect();
+        if let RequestedOperation::Replace(pod) = &self.stack.requested {
+            pods.insert(pod.clone());
+        }
+        pods
+    }
+
+    pub fn is_declared_lost(&self, pod: &ObjectKey) -> bool {
+        matches!(&self.stack.requested, RequestedOperation::Replace(it) if it == pod)
+            || self.consents.contains(&pod.to_string())
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Previewed {
+    /// Fields that conflict with another field manager, as `(manager, path)`.
+    pub conflicts: Vec<(String, String)>,
+    /// The dry run's result: the object that Kubernetes would store, with conflicting fields taken over if that is allowed.
+    pub result: Preview,
+    pub warnings: Vec<String>,
+}
+
+impl Previewed {
+    pub fn new(result: Preview) -> Self {
+        Self { conflicts: Vec::new(), result, warnings: Vec::new() }
+    }
+}

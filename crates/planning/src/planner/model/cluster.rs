@@ -1,0 +1,82 @@
+//! A cluster as declared, desired, stored in the state and reported by its database.
+
+use std::ops::Deref;
+
+use db_engine::drivers::driver;
+use db_engine::engine::{Engine, Outage, Topology};
+use tsinfra_model::inventory::ClusterState;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::observed::{DatabaseView, Observed};
+use tsinfra_model::stack::addresses::ResourceAddress;
+use tsinfra_model::stack::{Cluster, Stack};
+
+use super::pool::PoolModel;
+use crate::desired::{Desired, DesiredCluster};
+
+pub struct ClusterModel<'a> {
+    /// The cluster's name before any rename. Its Kubernetes objects keep this name.
+    pub name: &'a str,
+    /// The cluster's resource address (`cluster.NAME`), with the name after any rename.
+    pub address: ResourceAddress,
+    pub engine: &'static dyn Engine,
+    pub declared: &'a Cluster,
+    pub desired: &'a DesiredCluster,
+    pub state: Option<&'a ClusterState>,
+    /// The members and regions that the database reported, or `None` if it did not respond.
+    pub topology: Option<&'a Topology>,
+    /// Why the database is unreachable. Set only if a pod exists but gave no usable response.
+    pub outage: Option<&'a Outage>,
+    /// The pools in start order.
+    pub pools: Vec<PoolModel<'a>>,
+}
+
+impl<'a> ClusterModel<'a> {
+    pub(super) fn new(
+        stack: &Stack,
+        all: &'a Desired,
+        observed: &'a Observed,
+        declared: &'a Cluster,
+    ) -> Option<Self> {
+        let name = declared.name.as_str();
+        let desired = all.clusters.get(name)?;
+        let join = |pool| PoolModel::new(stack, all, observed, declared, pool);
+        Some(Self {
+            name,
+            address: stack.cluster_address(name),
+            engine: driver(declared.engine),
+            declared,
+            desired,
+            state: observed.inventory.as_ref().and_then(|state| state.clusters.get(name)),
+            topology: observed.topology(name),
+            outage: match observed.databases.get(name) {
+                Some(DatabaseView::Unreachable { why }) => Some(why),
+                _ => None,
+            },
+            pools: desired.pools.iter().filter_map(join).collect(),
+        })
+    }
+
+    /// The pools in the order of the stack, which sorts them by name.
+    pub fn pools_by_name(&self) -> Vec<&PoolModel<'a>> {
+        let mut pools: Vec<&PoolModel<'a>> = self.pools.iter().collect();
+        pools.sort_by_key(|pool| &pool.desired.name);
+        pools
+    }
+
+    pub fn sets(&self) -> impl Iterator<Item = &'a ObjectKey> + use<'a> {
+        self.desired.pools.iter().map(|pool| &pool.stateful_set)
+    }
+
+    /// True if `address` is the database address of a member that the stack declares.
+    pub fn declares(&self, address: &str) -> bool {
+        self.pools.iter().any(|pool| pool.addresses.contains(address))
+    }
+}
+
+impl Deref for ClusterModel<'_> {
+    type Target = DesiredCluster;
+
+    fn deref(&self) -> &DesiredCluster {
+        self.desired
+    }
+}

@@ -1,0 +1,65 @@
+//! A pool as declared, desired, observed and stored in the state.
+
+use std::ops::Deref;
+
+use db_engine::engine::Topology;
+use tsinfra_model::inventory::InventoryItem;
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::stack::addresses::ResourceAddress;
+use tsinfra_model::stack::{Cluster, Pool, Stack};
+
+use super::member::MemberModel;
+use crate::desired::{Desired, DesiredPool};
+
+pub struct PoolModel<'a> {
+    pub cluster: &'a Cluster,
+    /// The pool's resource address (`cluster.NAME.pool.POOL`), with the names after any rename.
+    pub address: ResourceAddress,
+    pub declared: &'a Pool,
+    pub desired: &'a DesiredPool,
+    pub manifest: &'a serde_json::Value,
+    pub live: Option<&'a LiveObject>,
+    /// The StatefulSet's entry in the state.
+    pub item: Option<&'a InventoryItem>,
+    /// The members and regions that the pool's database reported, or `None` if it did not respond.
+    pub topology: Option<&'a Topology>,
+    /// The desired members, by ordinal.
+    pub members: Vec<MemberModel<'a>>,
+}
+
+impl<'a> PoolModel<'a> {
+    pub(super) fn new(
+        stack: &Stack,
+        all: &'a Desired,
+        observed: &'a Observed,
+        cluster: &'a Cluster,
+        desired: &'a DesiredPool,
+    ) -> Option<Self> {
+        let set = &desired.stateful_set;
+        let join = |ordinal| MemberModel::new(stack, observed, &cluster.name, desired, ordinal);
+        Some(Self {
+            cluster,
+            address: stack.pool_address(&cluster.name, &desired.name),
+            declared: cluster.pools.get(&desired.name)?,
+            desired,
+            manifest: &all.objects.get(set)?.manifest,
+            live: observed.objects.get(set),
+            item: observed.inventory.as_ref().and_then(|state| state.items.get(set)),
+            topology: observed.topology(&cluster.name),
+            members: (0..desired.replicas()).filter_map(join).collect(),
+        })
+    }
+
+    /// The replica count of the observed StatefulSet, or zero without one.
+    pub fn live_replicas(&self) -> i64 {
+        self.live.and_then(|live| live.as_set().replicas()).unwrap_or(0)
+    }
+}
+
+impl Deref for PoolModel<'_> {
+    type Target = DesiredPool;
+
+    fn deref(&self) -> &DesiredPool {
+        self.desired
+    }
+}

@@ -1,0 +1,458 @@
+//! Orders the operations of an apply against each other. An operation takes the steps that it must follow, and returns the steps
+//! that others must follow. Only this file adds dependencies to a step that is already planned.
+
+pub mod maintenance;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::cluster::Role;
+use db_engine::drivers::driver;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::plan::ChangeOperation;
+use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
+
+use crate::desired::{DesiredCluster, DesiredPool, unattended};
+use crate::planner::draft::{
+    PlanDraft, after_namespace, after_reconcile, create_id, delete_id, join_id, ready_id,
+    reconcile_ids,
+};
+use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
+use crate::planner::facts::databases::versions::{ALL_POOLS, needs_full_restart};
+use crate::planner::facts::membership::departures::ShrinkingPool;
+use crate::planner::facts::membership::{bootstrap, members, orphans, quorum, retired_pools};
+use crate::planner::facts::objects::differences::restarts_members;
+use crate::planner::facts::objects::nodes;
+use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::{replication, versions};
+use crate::planner::rules::membership::rollout;
+use crate::planner::steps::backup::{restore, safeguard, wipe_scratch};
+use crate::planner::steps::databases::change_database::{
+    login_id, split_id, {self},
+};
+use crate::planner::steps::databases::{clear_stall, initial_password, set_online};
+use crate::planner::steps::pool::{
+    PoolOperation, {self},
+};
+use crate::planner::steps::provision::{admit_members, bootstrap_cluster, join};
+use crate::planner::steps::rebalance::redistribute::{
+    EvacuationForecast, {self},
+};
+use crate::planner::steps::rebalance::{await_rebalance, limit_migration};
+use crate::planner::steps::replace::replace_member::{
+    MemberReplacement, {self},
+};
+use crate::planner::steps::restart::rolling_restart::RollingRestart;
+use crate::planner::steps::scale_in::{
+    drain, empty_members, leftover_claims, lift_constraints, retire_pool,
+};
+use crate::planner::steps::storage::{
+    expand_storage, helper_job, label_claims, prepare_volume, reclaim_policy, recycle_volume,
+};
+use crate::planner::steps::teardown::delete_objects;
+use crate::planner::steps::waits::{
+    join_steps, {self},
+};
+
+type NamedCluster<'a> = (&'a str, &'a DesiredCluster);
+
+pub fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    let clusters = || input.desired.clusters.iter().map(|(name, it)| (name.as_str(), it));
+    pool::supporting_objects(input, plan);
+    // An interrupted scale-in comes first: a new one reuses its steps for the members that have already stopped.
+    let kept_members = leftover_claims::clean_up(input, plan);
+    let replacement = MemberReplacement::find(input);
+    let evacuations: Vec<Option<EvacuationForecast>> =
+        clusters().map(|it| change_cluster(input, plan, it, replacement.as_ref())).collect();
+    // The member being replaced may be waiting for a wiped volume.
+    let mut jobs = recycle_volume::steps(input, plan);
+    replace_member::unmark_recovered_claims(input, plan);
+    if let Some(replacement) = &replacement {
+        replace(input, plan, replacement);
+    }
+    plan.findings.merge(kept_members);
+    label_claims::steps(input, plan);
+    retire_pool::delete_pools(input, plan);
+    lift_constraints::steps(input, plan);
+    jobs.extend(prepare_directories(input, plan));
+    // A Job of an earlier run may still be working in a directory.
+    let leftovers = helper_job::delete_leftovers(input, plan, &jobs);
+    let desired = input.desired.objects.keys();
+    let users = desired.filter(|it| matches!(it.kind, Kind::PersistentVolume | Kind::StatefulSet));
+    plan.steps.order_after(users.flat_map(reconcile_ids), leftovers);
+    delete_objects::delete_undeclared(input, plan);
+    // The reclaim policy decides whether the deletion of a PVC also deletes its data.
+    for (claim, patch) in reclaim_policy::steps(input, plan) {
+        plan.steps.order_after([delete_id(claim)], [patch]);
+    }
+    // Regions move after all other changes to their cluster, except that a member is emptied before it is removed.
+    for (cluster, evacuation) in clusters().zip(evacuations) {
+        move_regions(input, plan, cluster, evacuation);
+    }
+    await_rebalance::steps(input, plan);
+    clusters().for_each(|cluster| limit_moves(input, plan, cluster));
+    clear_stalls(input, plan);
+    back_up_first(input, plan);
+    store_stack_first(input, plan);
+}
+
+/// The CronJob gets the new stack before anything else changes, so that an unattended run can finish an interrupted apply, and
+/// never reverts it.
+fn store_stack_first(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    if input.stack.unattended.is_none() {
+        return;
+    }
+    let key = |kind: Kind| unattended::key(kind, &input.stack.namespace, &input.stack.name);
+    // Only an administrator can bind a role that does not exist.
+    for (role, binding) in unattended::BINDINGS {
+        plan.steps.order_after(reconcile_ids(&key(binding)), after_reconcile(&key(role)));
+    }
+    let cron_job = key(Kind::CronJob);
+    if !plan.changes.contains_key(&cron_job) {
+        return;
+    }
+    let own: BTreeSet<ObjectKey> = unattended::keys(input.stack).collect();
+    let permissions = own.iter().filter(|it| **it != cron_job).flat_map(after_reconcile);
+    plan.steps.order_after(reconcile_ids(&cron_job), permissions);
+    let is_later = |step: &Step| {
+        !step.is_passive()
+            && !step
+                .action
+                .object()
+                .is_some_and(|it| own.contains(it) || it.kind == Kind::Namespace)
+    };
+    let later: Vec<StepId> =
+        plan.steps.all().filter(|(_, it)| is_later(it)).map(|(id, _)| id.clone()).collect();
+    plan.steps.order_after(later, after_reconcile(&cron_job));
+}
+
+/// With `before_risky_steps`, a cluster's backup precedes every change to the cluster.
+pub fn back_up_first(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    for (changes, backup) in safeguard::steps(input, plan) {
+        plan.steps.order_after(changes, [backup]);
+    }
+}
+
+/// Plans the deletion of a drill's volumes. Returns false if there is nothing to plan yet.
+pub fn wipe_scratch(input: &PlanInput<'_>, plan: &mut PlanDraft) -> bool {
+    let jobs = wipe_scratch::steps(input, plan);
+    jobs.map(|jobs| helper_job::delete_leftovers(input, plan, &jobs)).is_some()
+}
+
+/// Plans a cluster's region moves. A member is emptied before it is removed.
+fn move_regions(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: NamedCluster<'_>,
+    evacuation: Option<EvacuationForecast>,
+) {
+    if let Some(moves) = redistribute::steps(input, plan, cluster, evacuation) {
+        plan.steps.order_after(empty_members::removal_statements(plan, cluster.0), moves);
+    }
+}
+
+/// Puts the migration speed limit in effect for every move of a cluster.
+fn limit_moves(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: NamedCluster<'_>) {
+    let moves = plan.moves.get(cluster.0).cloned().unwrap_or_default();
+    let limit = limit_migration::steps(input, plan, cluster, &moves);
+    plan.steps.order_after(moves, limit);
+}
+
+/// Clears stalled replication before all steps that wait for replicas to catch up, which would otherwise time out.
+pub fn clear_stalls(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    for (name, cluster) in &input.desired.clusters {
+        clear_stall_of(input, plan, (name, cluster));
+    }
+}
+
+fn clear_stall_of(input: &PlanInput<'_>, plan: &mut PlanDraft, (name, cluster): NamedCluster<'_>) {
+    let Some(own) = clear_stall::steps(input, plan, name, cluster) else { return };
+    let waits = |(id, step): &(&StepId, &Step)| {
+        !own.contains(id) && step.catch_up_before().or(step.catch_up_after()).is_some()
+    };
+    let waiting = replication::steps_of(input, plan, name).into_iter().filter(waits);
+    let waiting: Vec<StepId> = waiting.map(|(id, _)| id.clone()).collect();
+    plan.steps.order_after(waiting, own.last().cloned());
+}
+
+/// Plans the changes to a cluster's database and pools. Returns a forecast of where the removed members' replicas will go.
+fn change_cluster(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): NamedCluster<'_>,
+    replacement: Option<&MemberReplacement<'_>>,
+) -> Option<EvacuationForecast> {
+    change_database::add_password_step(input, plan, name, cluster);
+    admit_members::steps(input, plan, name, cluster);
+    // Statements may need the new members, and the members that are about to be removed.
+    let staying = cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
+    let joined = staying.flat_map(|pool| join_steps(name, pool)).collect();
+    let joined = initial_password::set(input, plan, (name, cluster), joined);
+    // A declared TTL would hide restored rows, so the statements of a restored cluster wait for the next plan.
+    if !matches!(cluster_restore(input, name), ClusterRestore::Due(..)) {
+        change_database::steps(input, plan, (name, cluster), joined.clone());
+    }
+    plan.findings.merge(versions::check(input, name, cluster));
+    let evacuation = redistribute::forecast_evacuation(input, plan, (name, cluster));
+    let can_empty = evacuation.as_ref().is_some_and(|it| it.can_empty);
+    let retired = match retired_pools::is_deferred(input, name, cluster) {
+        true => Vec::new(),
+        false => retired_pools::pools(input, name, cluster),
+    };
+    let retiring: Vec<ShrinkingPool<'_>> =
+        retired.iter().filter_map(|pool| ShrinkingPool::new(input, name, pool)).collect();
+    let replacement = replacement.filter(|it| it.failed.name == name);
+    let mut reserved = replacement.map(|it| it.reserved_ids(plan)).unwrap_or_default();
+    reserved.extend(impossible_waits(input, (name, cluster), &retiring));
+    if cluster.pools.iter().any(|pool| is_touched(input, plan, pool)) {
+        change_pools(input, plan, (name, cluster), &reserved, can_empty);
+    } else {
+        finish_interrupted(input, plan, (name, cluster), &reserved);
+    }
+    plan.steps.reserve(reserved);
+    bootstrap(input, plan, (name, cluster));
+    for pool in &cluster.pools {
+        plan.findings.merge(rollout::note_ignored_limit(input, &plan.changes, name, pool));
+        join::note_unreachable_voter(input, plan, name, pool);
+    }
+    if !retired.is_empty() {
+        // The remaining pools receive the data, so all their changes come first. The database drains one member at a time.
+        retire_pool::wait_for_receivers(input, plan, (name, cluster));
+        let mut after = waits::last_statements(plan, name);
+        after.extend(cluster.pools.iter().flat_map(|pool| join_steps(name, pool)));
+        for pool in &retiring {
+            after.extend(retire_pool::drain_members(
+                input,
+                plan,
+                (cluster, pool),
+                &after,
+                can_empty,
+            ));
+        }
+    }
+    plan.steps.reserve(BTreeSet::new());
+    // Clients must not reach a database that still accepts the default password.
+    let (opening, secured) = initial_password::before_clients(input, plan, (name, cluster));
+    plan.steps.order_after(opening, secured);
+    // Clients must not reach a database whose restore is not verified.
+    let has_login = joined.into_iter().chain([login_id(name)]).collect();
+    if let Some((opening, verified)) = restore::cluster(input, plan, (name, cluster), has_login) {
+        plan.steps.order_after([opening], [verified]);
+    }
+    // A value that a member rejects must not reach a pod template, where it would keep new pods from starting.
+    let sent = cluster
+        .pools
+        .iter()
+        .filter_map(|pool| set_online::steps(input, plan, (name, cluster), pool));
+    let sent: Vec<StepId> = sent.collect();
+    plan.steps.order_after(
+        cluster.pools.iter().map(|pool| StepName::Update(&pool.stateful_set).into()),
+        sent,
+    );
+    for pool in &cluster.pools {
+        // The re-creation of a StatefulSet includes its expansions.
+        if !has_operation(plan, pool, ChangeOperation::Replace) {
+            expand_storage::add_expansion_steps(input, plan, pool, &BTreeSet::new());
+        }
+    }
+    evacuation
+}
+
+/// Returns the readiness and join steps to skip before a scale-in that force-removes a member. Another pool may have a member on
+/// the same failed node, and would then never become ready.
+fn impossible_waits<'a>(
+    input: &PlanInput<'_>,
+    (name, cluster): NamedCluster<'_>,
+    shrinking: impl IntoIterator<Item = &'a ShrinkingPool<'a>>,
+) -> BTreeSet<StepId> {
+    let is_forced = shrinking.into_iter().any(|pool| drain::forces_removal(input, pool));
+    let failed = cluster.pools.iter().filter(|pool| {
+        is_forced && (0..pool.replicas()).any(|it| nodes::is_lost_with_node(input, pool, it))
+    });
+    failed.flat_map(|pool| [ready_id(&pool.stateful_set), join_id(name, &pool.name)]).collect()
+}
+
+/// When all members restart at once, all pools share one wait for an idle database. Returns its ID if a later pool adds it.
+fn shared_idle_wait<'a>(
+    input: &PlanInput<'_>,
+    name: &str,
+    mut later: impl Iterator<Item = &'a RollingRestart<'a>>,
+) -> Option<StepId> {
+    let is_shared = later.any(RollingRestart::can_run) && needs_full_restart(input, name);
+    is_shared.then(|| StepName::Idle(name, ALL_POOLS).into())
+}
+
+/// Plans the rest of an interrupted apply in a cluster whose pools do not change. Pools that share a quorum restart in turn.
+fn finish_interrupted(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): NamedCluster<'_>,
+    reserved: &BTreeSet<StepId>,
+) {
+    let pools = cluster.pools.iter().filter(|pool| !members::is_rolled_out(input, pool));
+    let restarts: Vec<RollingRestart<'_>> =
+        pools.filter_map(|pool| RollingRestart::find(input, (name, pool), None)).collect();
+    for (index, restart) in restarts.iter().enumerate() {
+        let shared = shared_idle_wait(input, name, restarts[index + 1..].iter());
+        plan.steps.reserve(reserved.iter().cloned().chain(shared).collect());
+        let earlier = restarts[..index].iter().filter(|it| it.can_run());
+        let peers = earlier.filter(|it| are_peers(cluster, restart.pool, it.pool));
+        let ready = peers.map(|it| ready_id(&it.pool.stateful_set).if_planned());
+        restart.steps(input, plan, ready.chain([login_id(name)]).collect());
+    }
+    plan.steps.reserve(reserved.clone());
+    plan.findings.merge(rollout::note_unready_members(input, cluster));
+    join::wait_for_starting_members(input, plan, (name, cluster));
+    join::wait_for_missing_members(input, plan, name, cluster);
+}
+
+/// Plans the changes to a cluster's pools, control pools first. Other pools may start in parallel, but restart one at a time,
+/// because all storage pools share one quorum.
+fn change_pools(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): NamedCluster<'_>,
+    reserved: &BTreeSet<StepId>,
+    can_empty: bool,
+) {
+    // An unchanged pool may still be recovering from an interrupted restart. Its quorum peers wait for it, and it waits for none
+    // of them. The same applies to a pool with orphaned pods. A pool that lacks members precedes all others.
+    let lacking =
+        cluster.pools.iter().filter(|it| !quorum::members_to_restore(input, name, it).is_empty());
+    let lacking: BTreeSet<&ObjectKey> = lacking.map(|pool| &pool.stateful_set).collect();
+    let lacks_members = |pool: &DesiredPool| lacking.contains(&pool.stateful_set);
+    let is_unstable = |pool: &&DesiredPool| {
+        !is_touched(input, plan, pool) && !members::is_rolled_out(input, pool)
+            || orphans::has_any(input, pool)
+            || lacks_members(pool)
+    };
+    let recovering: Vec<&DesiredPool> = cluster.pools.iter().filter(is_unstable).collect();
+    let is_recovering =
+        |pool: &DesiredPool| recovering.iter().any(|it| it.stateful_set == pool.stateful_set);
+    let at_once = needs_full_restart(input, name);
+    let pools = members::pools_in_change_order(input, name, cluster);
+    let operations: Vec<PoolOperation<'_>> =
+        pools.iter().map(|pool| PoolOperation::choose(input, plan, (name, pool))).collect();
+    let mut before: Vec<&DesiredPool> = Vec::new();
+    for (index, pool) in pools.iter().copied().enumerate() {
+        let restarts = has_operation(plan, pool, ChangeOperation::Update)
+            || members::is_restart_requested(input, pool);
+        let is_recreated = has_operation(plan, pool, ChangeOperation::Replace);
+        let earlier = before.iter().filter(|other| {
+            let is_later = is_recovering(pool)
+                && (lacks_members(pool) || !orphans::has_any(input, other))
+                && !(lacks_members(pool) && lacks_members(other));
+            // Running control members restart only when every region has a leader, which may need these members.
+            let is_needed_first = other.role == Role::Control
+                && members::has_stopped_members(input, name, pool)
+                && has_operation(plan, pool, ChangeOperation::Create);
+            !(is_later && are_peers(cluster, pool, other) || is_needed_first)
+        });
+        let restarts_pods = plan.changes.get(&pool.stateful_set).is_some_and(|change| {
+            change.fields.iter().any(|field| restarts_members(input, &pool.stateful_set, field))
+        });
+        let awaited = recovering.iter().filter(|other| {
+            let must_wait = lacks_members(other) && !members::is_rolled_out(input, pool);
+            (restarts || is_recreated && restarts_pods || must_wait)
+                && !lacks_members(pool)
+                && are_peers(cluster, pool, other)
+        });
+        // A scale-in follows all other changes and statements, so that its data can move to the new members.
+        let shrinks = members::shrinks(input, pool);
+        let changed = pools[..index].iter().filter(|it| shrinks && is_touched(input, plan, it));
+        let mut after = after_namespace(&pool.stateful_set);
+        after.extend([login_id(name), split_id(name)]);
+        if shrinks {
+            after.extend(waits::last_statements(plan, name));
+        }
+        // No pod may start with the previous certificates.
+        let secrets = pool.dependencies.iter().filter(|it| it.kind == Kind::Secret);
+        after.extend(secrets.flat_map(after_reconcile));
+        if !at_once {
+            after.extend(earlier.chain(awaited).chain(changed).flat_map(|it| join_steps(name, it)));
+            // Members cannot start without their Services, Secrets and volumes.
+            after.extend(pool.dependencies.iter().flat_map(after_reconcile));
+            let tiers = pool.tiers.iter().map(|tier| StepId::from(StepName::Volumes(tier)));
+            after.extend(tiers.map(StepId::if_planned));
+        }
+        let later = || operations[index + 1..].iter();
+        let mut reserved = reserved.clone();
+        reserved.extend(shared_idle_wait(input, name, later().filter_map(PoolOperation::restart)));
+        let shrinking = later().filter_map(PoolOperation::shrinking);
+        reserved.extend(impossible_waits(input, (name, cluster), shrinking));
+        plan.steps.reserve(reserved);
+        operations[index].steps(input, plan, (name, cluster, pool), after, can_empty);
+        if pool.role == Role::Control || restarts || is_recreated || orphans::has_any(input, pool) {
+            before.push(pool);
+        }
+    }
+    if at_once {
+        // After a full restart, no pool is reported as running without the others.
+        let ready = pools.iter().map(|pool| ready_id(&pool.stateful_set).if_planned());
+        plan.steps.order_after(pools.iter().map(|pool| join_id(name, &pool.name)), ready);
+    }
+}
+
+fn is_touched(input: &PlanInput<'_>, plan: &PlanDraft, pool: &DesiredPool) -> bool {
+    plan.changes.contains_key(&pool.stateful_set) || members::is_restart_requested(input, pool)
+}
+
+fn has_operation(plan: &PlanDraft, pool: &DesiredPool, operation: ChangeOperation) -> bool {
+    plan.changes.get(&pool.stateful_set).is_some_and(|change| change.operation == operation)
+}
+
+fn are_peers(cluster: &DesiredCluster, pool: &DesiredPool, other: &DesiredPool) -> bool {
+    pool.stateful_set != other.stateful_set
+        && cluster.quorum_peers(pool).any(|peer| peer.stateful_set == other.stateful_set)
+}
+
+/// Plans the start of a new or stopped cluster. The seed pool starts first, and the other pools join through it.
+fn bootstrap(input: &PlanInput<'_>, plan: &mut PlanDraft, (name, cluster): NamedCluster<'_>) {
+    let Some(seeds) = cluster.seed_pool() else { return };
+    let sets = || cluster.pools.iter().map(|pool| &pool.stateful_set);
+    // New pools of a stopped cluster join through the seed pool. `--target` then includes that pool.
+    if driver(cluster.database.engine).info().joins_through_seed_pool
+        && bootstrap::seeds_are_stopped(input, name, cluster)
+    {
+        let new = sets().filter(|set| input.observed.claims_of(set).next().is_none());
+        plan.steps.order_after(new.map(create_id), [create_id(&seeds.stateful_set).if_planned()]);
+    }
+    let Some(done) = bootstrap_cluster::steps(input, plan, (name, cluster), seeds) else { return };
+    // Other pools cannot join before the bootstrap, and no member becomes ready.
+    let others = sets().filter(|set| **set != seeds.stateful_set).map(create_id);
+    plan.steps.order_after(others.chain([ready_id(&seeds.stateful_set)]), [done]);
+    // Statements require an idle database.
+    let replicated = bootstrap_cluster::wait_for_replication(input, plan, (name, seeds));
+    plan.steps.order_after(waits::last_statements(plan, name), replicated);
+}
+
+fn replace(input: &PlanInput<'_>, plan: &mut PlanDraft, replacement: &MemberReplacement<'_>) {
+    let mut gone = replacement.remove_member(input, plan);
+    // The new volumes follow the deletion of the PVCs, so that the member cannot start with a mix of old and new volumes.
+    let volumes = replacement.new_volumes.iter().map(create_id);
+    plan.steps.order_after(volumes.clone(), gone.clone());
+    gone.extend(volumes.map(StepId::if_planned));
+    replacement.wait_for_member(input, plan, gone);
+}
+
+/// Plans the helper Jobs that prepare the directories of new local volumes, and returns the keys of those Jobs.
+fn prepare_directories(input: &PlanInput<'_>, plan: &mut PlanDraft) -> BTreeSet<ObjectKey> {
+    let (jobs, prepared): (_, BTreeMap<ObjectKey, StepId>) = prepare_volume::steps(input, plan);
+    for (volume, last) in &prepared {
+        plan.steps.order_after([create_id(volume)], [last.clone()]);
+    }
+    // No member starts or restarts before all new directories of its cluster are prepared, so that an unusable directory is found
+    // while there is nothing to undo.
+    for cluster in input.desired.clusters.values() {
+        let tiers = cluster.pools.iter().flat_map(|pool| &pool.tiers);
+        let before = tiers.map(|tier| StepId::from(StepName::Directories(tier)).if_planned());
+        let sets = cluster.pools.iter().flat_map(|pool| reconcile_ids(&pool.stateful_set));
+        plan.steps.order_after(sets, before);
+    }
+    // Do not force-remove a member before its replacement's directory is known to be usable.
+    if plan.replaces.is_some() {
+        let all = plan.steps.all().filter(|(_, it)| matches!(it.action, Action::Execute { .. }));
+        let statements: Vec<StepId> = all.map(|(id, _)| id.clone()).collect();
+        plan.steps.order_after(statements, prepared.into_values());
+    }
+    jobs
+}

@@ -1,0 +1,129 @@
+//! Orders the operations of `tsinfra stop`, `start` and `vacate`.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{Step, StepId};
+use tsinfra_model::stack::Maintenance;
+use tsinfra_model::wording::summarize_names;
+
+use super::{clear_stall_of, limit_moves, move_regions};
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::membership::residents::{
+    Resident, VacatedNode, {self},
+};
+use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::replication;
+use crate::planner::rules::maintenance::{vacated, vacating};
+use crate::planner::steps::maintenance::relocate::Relocation;
+use crate::planner::steps::maintenance::{start, stop, vacate};
+use crate::planner::steps::rebalance::redistribute;
+use crate::planner::steps::storage::label_claims;
+
+pub fn plan(input: &PlanInput<'_>, plan: &mut PlanDraft, task: &Maintenance) {
+    let named = |names: &BTreeSet<String>| {
+        let clusters = input.model.clusters.iter();
+        clusters.filter(|it| names.contains(it.address.name())).collect::<Vec<_>>()
+    };
+    match task {
+        Maintenance::Stop(names) => {
+            named(names).into_iter().for_each(|it| stop::steps(input, plan, it))
+        }
+        Maintenance::Start(names) => {
+            named(names).into_iter().for_each(|it| start::steps(input, plan, it))
+        }
+        Maintenance::Vacate(_) => vacate_node(input, plan),
+    }
+    for cluster in &input.model.clusters {
+        let waits = |(_, step): &(&StepId, &Step)| {
+            step.catch_up_before().or(step.catch_up_after()).is_some()
+        };
+        if replication::steps_of(input, plan, cluster.name).iter().any(waits) {
+            clear_stall_of(input, plan, (cluster.name, cluster));
+        }
+    }
+}
+
+/// Restarts the members that can follow their volumes, then moves one member off its local volumes. Later plans move the others.
+fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    let Some(node) = VacatedNode::requested(input) else { return };
+    plan.conclusions = vacated::conclusions(input, node);
+    let clusters = input.model.clusters.iter().map(|it| (it, node.residents(it)));
+    let clusters: Vec<(_, Vec<Resident<'_>>)> = clusters.collect();
+    let all: Vec<Resident<'_>> = clusters.iter().flat_map(|(_, it)| it).copied().collect();
+    plan.findings.merge(vacating::check(input, node, &all));
+    let next = residents::next_move(input);
+    let mut later = Vec::new();
+    for (cluster, residents) in &clusters {
+        if input.observed.shutdown(&input.stack.name, cluster.name).is_some() {
+            continue;
+        }
+        let refusals = plan.findings.refusals.len();
+        if !vacate::recover(input, plan, (node, cluster), residents)
+            || plan.findings.refusals.len() > refusals
+        {
+            continue;
+        }
+        // No other member may restart, or be checked for a drain, while a member is between two nodes.
+        let is_resumed = residents.iter().any(Resident::is_moving);
+        let restarted = match is_resumed {
+            true => BTreeSet::new(),
+            false => vacate::restart(input, plan, cluster, residents),
+        };
+        for resident in residents.iter().filter(|it| it.is_pinned && !vacating::is_voter(it)) {
+            let is_next = next.is_some_and(|it| it.member.key == resident.member.key);
+            let relocation =
+                (is_next || !is_resumed).then(|| Relocation::new(input, plan, *resident));
+            match relocation.flatten() {
+                Some(relocation) if is_next => {
+                    relocate(input, plan, (resident, &relocation), restarted.clone())
+                }
+                _ => later.push(resident.member.key.name.as_str()),
+            }
+        }
+    }
+    if !later.is_empty() && !plan.findings.is_refused() {
+        plan.findings.note(format!(
+            "Later plans of this command move {}, one member each.",
+            summarize_names(&later)
+        ));
+    }
+    // An interrupted run may have left the PVCs of a re-created member without their IDs.
+    if all.is_empty() {
+        label_claims::steps(input, plan);
+    }
+    plan.findings.merge(replication::check(input, plan));
+    // An empty plan reports the node as vacated.
+    if !all.is_empty() && plan.steps.all().len() == 0 && !plan.findings.is_refused() {
+        let names: Vec<&str> = all.iter().map(|it| it.member.key.name.as_str()).collect();
+        let reason = format!(
+            "these members are on the node, but cannot move now: {}",
+            summarize_names(&names)
+        );
+        plan.findings.block(
+            node.name,
+            Rule::Vacate,
+            reason,
+            "run `tsinfra status STACK` for the next step",
+        );
+    }
+}
+
+/// Orders the drain of a member after the moves of its replicas, if the engine lets tsinfra choose their targets.
+fn relocate(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (resident, relocation): (&Resident<'_>, &Relocation<'_>),
+    mut after: BTreeSet<StepId>,
+) {
+    let cluster = (resident.cluster.name, resident.cluster.desired);
+    if relocation.removes_member() {
+        after = [vacate::wait_before_drain(plan, resident.cluster, after)].into();
+    }
+    let evacuation = redistribute::forecast_evacuation(input, plan, cluster);
+    relocation.steps(input, plan, after, evacuation.as_ref().is_some_and(|it| it.can_empty));
+    if relocation.holds_replicas() {
+        move_regions(input, plan, cluster, evacuation);
+    }
+    limit_moves(input, plan, cluster);
+}

@@ -1,0 +1,178 @@
+//! Safety rule 16: no step puts a region group's replicas on fewer Kubernetes nodes or in fewer zones without `--consent`.
+
+use db_engine::drivers::driver;
+use db_engine::placement::separation_loss::{FailureDomain, SeparationLoss};
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::stack::Stack;
+use tsinfra_model::wording::{capitalized, count, summarize_names};
+
+use crate::planner::facts::databases::locations::Locations;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::refusal::{RefusalDraft, consent_flags};
+
+/// The `--consent` address that allows a cluster's replicas to share a node or a zone.
+pub fn consent_address(stack: &Stack, cluster: &str, domain: FailureDomain) -> String {
+    format!("{}.same-{}", stack.cluster_address(cluster), domain_name(domain))
+}
+
+fn domain_name(domain: FailureDomain) -> &'static str {
+    match domain {
+        FailureDomain::Host => "node",
+        FailureDomain::Zone => "zone",
+    }
+}
+
+/// Why a plan would, or might, put a region group's replicas on fewer nodes or in fewer zones.
+#[derive(Clone, Debug)]
+pub enum ColocationCause {
+    /// tsinfra chooses where replicas move, but no member on another node or in another zone can accept them.
+    NoTarget,
+    /// The database chooses where to re-create the replicas of failed members. The string names those members.
+    Failed(String),
+    /// The database chooses where drained replicas go. The fields are the members, and why tsinfra cannot empty them first.
+    NotEmptied(String, String),
+    /// The database chooses where the halves of a split group go.
+    Split,
+    /// Pods that may receive replicas are not scheduled yet, so their nodes are unknown. The string names the pods.
+    Unscheduled(String),
+    NoNodes,
+}
+
+impl ColocationCause {
+    /// Returns why planned moves may put replicas in one node or zone: a location is unknown, or no better target exists.
+    pub fn for_moves(locations: &Locations) -> Self {
+        let pods: Vec<&str> = locations.unscheduled.iter().map(String::as_str).collect();
+        match (locations.unknown.is_empty(), pods.is_empty()) {
+            (true, _) => Self::NoTarget,
+            (false, true) => Self::NoNodes,
+            (false, false) => Self::Unscheduled(summarize_names(&pods)),
+        }
+    }
+
+    /// Returns the cause as a clause to print after "because", and advice on how to avoid the cause.
+    fn describe(&self) -> (String, &'static str) {
+        const CHOOSES: &str = "the database ignores nodes and zones when it";
+        match self {
+            Self::NoTarget => (
+                "no remaining member on another node or in another zone can accept them".to_owned(),
+                "keep or add members with enough free space on other nodes or in other zones",
+            ),
+            Self::Failed(members) => (
+                format!("{CHOOSES} re-creates the replicas of {members}"),
+                "restore the failed member if its volume can be recovered",
+            ),
+            Self::NotEmptied(members, why) => (
+                format!(
+                    "{CHOOSES} drains {members}. tsinfra cannot move the replicas first: {why}"
+                ),
+                "plan again when that problem is over",
+            ),
+            Self::Split => (
+                format!("{CHOOSES} places the two halves of a split group"),
+                "set scale_out = \"migrate\" to move only whole groups",
+            ),
+            Self::Unscheduled(pods) => (
+                format!("Kubernetes has not scheduled {pods} yet"),
+                "add the new members in a separate apply first",
+            ),
+            Self::NoNodes => (
+                "tsinfra could not list the Kubernetes nodes to read their zones".to_owned(),
+                "grant the permissions that `tsinfra rbac STACK` prints",
+            ),
+        }
+    }
+}
+
+/// The region groups of one cluster whose replicas would, or might, end up on fewer nodes or in fewer zones.
+#[derive(Clone, Debug)]
+pub struct Colocation<'a> {
+    cluster: &'a str,
+    /// Each affected kind of failure domain (node or zone), with the number of affected region groups if that is known.
+    groups: Vec<(FailureDomain, Option<usize>)>,
+    cause: ColocationCause,
+}
+
+impl<'a> Colocation<'a> {
+    /// Counts the region groups in `closer` that end up on fewer nodes or in fewer zones. `closer` may be empty.
+    pub fn new(cluster: &'a str, closer: &SeparationLoss, cause: ColocationCause) -> Self {
+        let counts = FailureDomain::ALL.into_iter().map(|domain| (domain, closer.count(domain)));
+        let groups = counts.filter(|(_, n)| *n > 0).map(|(it, n)| (it, Some(n))).collect();
+        Self { cluster, groups, cause }
+    }
+
+    pub fn with_unknown_count(
+        cluster: &'a str,
+        domains: impl Iterator<Item = FailureDomain>,
+        cause: ColocationCause,
+    ) -> Self {
+        Self { cluster, groups: domains.map(|domain| (domain, None)).collect(), cause }
+    }
+
+    /// Refuses the plan if replicas end up on fewer nodes or zones without `--consent`. Use this for mandatory steps.
+    pub fn require_consent(&self, input: &PlanInput<'_>) -> Findings {
+        let mut found = Findings::default();
+        if let Err(refusal) = self.check(input, &mut found) {
+            found.refuse(input.stack.cluster_address(self.cluster), Rule::Placement, refusal);
+        }
+        found
+    }
+
+    /// True if optional moves keep replicas apart or have `--consent`. If false, a note starting with `skipped` explains why.
+    pub fn allows(&self, input: &PlanInput<'_>, skipped: &str) -> (bool, Findings) {
+        let mut found = Findings::default();
+        let Err(RefusalDraft { reason, help, .. }) = self.check(input, &mut found) else {
+            return (true, found);
+        };
+        self.note(
+            input,
+            &mut found,
+            format!("{skipped} because of the {reason}. To resolve this, {help}."),
+        );
+        (false, found)
+    }
+
+    /// Fails if replicas end up on fewer nodes or zones without `--consent`. If the user has consented, adds a warning instead.
+    fn check(&self, input: &PlanInput<'_>, found: &mut Findings) -> Result<(), RefusalDraft> {
+        let Some((widest, _)) = self.groups.last() else { return Ok(()) };
+        let consents =
+            self.groups.iter().map(|(it, _)| consent_address(input.stack, self.cluster, *it));
+        let consents: Vec<String> = consents.collect();
+        found.used_consents.extend(consents.iter().cloned());
+        let ((because, fix), domain) = (self.cause.describe(), domain_name(*widest));
+        let reason = format!(
+            "risk of data loss or downtime if one {domain} fails. {}, because {because}",
+            capitalized(&self.effect(input))
+        );
+        if consents.iter().all(|consent| input.consents.contains(consent)) {
+            let cluster = input.stack.cluster_address(self.cluster);
+            self.note(input, found, format!("Warning: {cluster} is at {reason}."));
+            return Ok(());
+        }
+        let help = format!("{fix}, or accept the risk with {}", consent_flags(&consents));
+        Err(RefusalDraft::new(reason, help).with_consents(consents))
+    }
+
+    /// Describes the risk, for example `the replicas of 4 region groups would end up in fewer zones`.
+    fn effect(&self, input: &PlanInput<'_>) -> String {
+        let engine = input.stack.clusters.get(self.cluster).map(|it| driver(it.engine));
+        let noun = engine.map_or("group", |engine| engine.info().terms.group);
+        let verb = if matches!(self.cause, ColocationCause::NoTarget) { "would" } else { "may" };
+        let clause = |(domain, groups): &(FailureDomain, Option<usize>)| {
+            let groups = groups.map_or_else(|| format!("some {noun}s"), |it| count(it, noun));
+            let place = match domain {
+                FailureDomain::Host => "on fewer Kubernetes nodes",
+                FailureDomain::Zone => "in fewer zones",
+            };
+            format!("the replicas of {groups} {verb} end up {place}")
+        };
+        self.groups.iter().map(clause).collect::<Vec<String>>().join(", and ")
+    }
+
+    /// Adds a note that stays in any partial plan that includes the cluster's StatefulSets.
+    fn note(&self, input: &PlanInput<'_>, found: &mut Findings, text: String) {
+        let pools = input.desired.clusters.get(self.cluster).into_iter().flat_map(|it| &it.pools);
+        let live = input.observed.sets_of(self.cluster).map(|(set, _)| set);
+        found.note_for(pools.map(|pool| &pool.stateful_set).chain(live), text);
+    }
+}

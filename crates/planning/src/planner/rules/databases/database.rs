@@ -1,0 +1,209 @@
+//! Defers database changes that cannot be made now, and warns about a database's configuration.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::ClusterSpec;
+use db_engine::database_change::{DatabaseChange, DatabaseCondition};
+use db_engine::drivers::driver;
+use db_engine::engine::{MemberState, Topology, TopologyMember, host};
+use tsinfra_model::stack::Cluster;
+use tsinfra_model::stack::nearest::nearest;
+use tsinfra_model::wording::summarize_names;
+
+use crate::desired::{DesiredCluster, DesiredPool, members};
+use crate::planner::facts::databases::database;
+use crate::planner::facts::membership::members::{future_member, with_future_members};
+use crate::planner::facts::objects::differences::restarts_members;
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::{self};
+use crate::planner::findings::{Changes, Findings};
+use crate::planner::input::PlanInput;
+
+/// Returns the database changes that are safe to make now. These changes are left to the next plan:
+///
+/// - Quorum changes, while a voter is down. One more failure could lose the majority.
+/// - Quorum changes that remove a voter, while members restart. The leader is unpredictable then.
+/// - All changes, until a permanently failed member is force-removed. Its replicas will never catch up.
+pub fn defer_unsafe_changes(
+    input: &PlanInput<'_>,
+    planned: &Changes,
+    (name, cluster): (&str, &DesiredCluster),
+    topology: &Topology,
+    mut changes: Vec<DatabaseChange>,
+) -> (Vec<DatabaseChange>, Findings) {
+    let mut found = Findings::default();
+    // A restarting member configures its own role.
+    let restarts = |address: &String| {
+        let mut pools = cluster.pools.iter().filter(|pool| pool.addresses.contains(address));
+        pools.any(|pool| is_restarting(input, planned, pool))
+    };
+    changes.retain(
+        |it| !matches!(&it.condition, DatabaseCondition::ReadOnly { address } if restarts(address)),
+    );
+    let is_quorum_change = |change: &DatabaseChange| {
+        matches!(
+            change.condition,
+            DatabaseCondition::Voter { .. }
+                | DatabaseCondition::NotVoter { .. }
+                | DatabaseCondition::NotLeader { .. }
+        )
+    };
+    let removes_voter =
+        |change: &DatabaseChange| matches!(change.condition, DatabaseCondition::NotVoter { .. });
+    let is_declared =
+        |address: &String| cluster.pools.iter().any(|it| it.addresses.contains(address));
+    let is_lost = |(address, member): &(&String, &TopologyMember)| {
+        member.state == MemberState::Unknown && !is_declared(address)
+    };
+    let lost = topology.members.iter().find(is_lost).filter(|_| topology.busy_reason().is_some());
+    let is_down = |address: &&String| topology.running(address).is_err();
+    let down = topology.voters.keys().find(is_down);
+    let restarting = cluster.pools.iter().find(|pool| is_restarting(input, planned, pool));
+    let restarting = restarting.filter(|_| changes.iter().any(removes_voter));
+    let cluster_address = input.stack.cluster_address(name);
+    if let (Some((address, _)), false) = (lost, changes.is_empty()) {
+        found.note(format!(
+            "The other changes to {cluster_address} are deferred to the next plan, because {} is down and must be removed first.",
+            host(address)
+        ));
+        changes.clear();
+    }
+    let why = match (down, restarting) {
+        (Some(down), _) => format!("voting member {} is down", host(down)),
+        (None, Some(pool)) => format!("the members of `{}` are restarting", pool.stateful_set.name),
+        (None, None) => return (changes, found),
+    };
+    if changes.iter().any(is_quorum_change) {
+        found.note(format!(
+            "Changes to the metadata quorum of {cluster_address} are deferred to the next plan, because {why}."
+        ));
+        changes.retain(|change| !is_quorum_change(change));
+    }
+    (changes, found)
+}
+
+/// Whether this plan or an unfinished rollout restarts a pool's members.
+fn is_restarting(input: &PlanInput<'_>, planned: &Changes, pool: &DesiredPool) -> bool {
+    let change = planned.get(&pool.stateful_set);
+    change.is_some_and(|it| {
+        it.fields.iter().any(|field| restarts_members(input, &pool.stateful_set, field))
+    }) || crate::planner::facts::membership::members::is_rolling(input, pool)
+}
+
+/// Predicts a database's topology once all members have joined, starting from the current or a newly bootstrapped topology.
+pub fn expected_topology(
+    input: &PlanInput<'_>,
+    planned: &Changes,
+    (name, cluster): (&str, &DesiredCluster),
+    seeds: &[String],
+) -> Option<Topology> {
+    let mut topology = match input.observed.topology(name) {
+        Some(topology) => with_future_members(input, &cluster.pools, topology),
+        // The state of an existing database is unknown while it is unreachable. A database with no remaining objects counts as
+        // new.
+        _ if database::inventory_id(input, name).is_some()
+            && ownership::remaining_clusters(input).any(|left| left == name) =>
+        {
+            return None;
+        }
+        _ => {
+            let engine = driver(cluster.database.engine);
+            let new = seeds.first().map(|first| engine.initial_topology(first)).unwrap_or_default();
+            with_future_members(input, &cluster.pools, &new)
+        }
+    };
+    let declared = input.stack.clusters.get(name)?;
+    for pool in cluster.pools.iter().filter(|pool| pool.role.stores_data()) {
+        let (max_regions, restarts) = (
+            facts::membership::members::max_regions(declared, &pool.name),
+            is_restarting(input, planned, pool),
+        );
+        for address in &pool.addresses {
+            let member =
+                topology.members.entry(address.clone()).or_insert_with(|| future_member(pool));
+            if member.id < 0 || restarts || member.state != MemberState::Running {
+                member.regions_max = max_regions;
+            }
+        }
+    }
+    Some(topology)
+}
+
+/// Notes that a cluster does not respond, so changes to its declared databases and its quorum are left to the next plan.
+pub fn report_unreachable(input: &PlanInput<'_>, declared: &Cluster) -> Findings {
+    let mut found = Findings::default();
+    let spec = members::spec(input.stack, declared);
+    let is_stopped = input.observed.shutdown(&input.stack.name, &declared.name).is_some();
+    if (spec.voters > 0 || !spec.databases.is_empty()) && !is_stopped {
+        found.note(format!(
+            "{} does not respond, so tsinfra cannot check its declared databases or its metadata quorum. The next plan \
+             makes any changes that the databases or the quorum need.",
+            input.stack.cluster_address(&declared.name)
+        ));
+    }
+    found
+}
+
+/// Reports the engine's configuration warnings. Also warns about global settings in a pool, which an existing cluster ignores.
+pub fn warn(
+    input: &PlanInput<'_>,
+
+    declared: &Cluster,
+    (spec, topology): (&ClusterSpec, &Topology),
+) -> Findings {
+    let mut found = Findings::default();
+    let (engine, cluster_address) =
+        (driver(declared.engine), input.stack.cluster_address(&declared.name));
+    for warning in engine.warnings(spec, topology) {
+        found.note(format!("Warning: {cluster_address}: {warning}"));
+    }
+    for pool in declared.pools.values() {
+        let address = input.stack.pool_address(&declared.name, &pool.name);
+        for name in pool.settings.keys().filter(|it| engine.is_global_setting(&spec.version, it)) {
+            found.note(format!(
+                "Warning: `{name}` is a global setting, so changing it in {address} has no effect. Move the setting to \
+                 `settings` in {cluster_address}.{}.",
+                declared.engine.as_str()
+            ));
+        }
+    }
+    found
+}
+
+/// Databases that TDengine's own tools create.
+const TOOL_DATABASES: [&str; 2] = ["log", "audit"];
+
+/// Lists undeclared databases when the plan creates a new one, because the user may have intended a rename.
+pub fn report_undeclared(
+    input: &PlanInput<'_>,
+
+    declared: &Cluster,
+    topology: &Topology,
+) -> Findings {
+    let mut found = Findings::default();
+    let mut wanted = declared.databases.keys();
+    let existing: BTreeSet<&String> =
+        topology.databases.keys().chain(topology.database_options.keys()).collect();
+    let new = wanted.find(|name| !existing.contains(name));
+    let is_undeclared =
+        |name: &&str| !declared.databases.contains_key(*name) && !TOOL_DATABASES.contains(name);
+    let mut undeclared: Vec<&str> =
+        existing.into_iter().map(String::as_str).filter(is_undeclared).collect();
+    // Always show the most likely rename first.
+    let closest = new.and_then(|new| nearest(new, undeclared.iter().copied()));
+    undeclared.sort_by_key(|name| Some(*name) != closest);
+    if let Some(new) = new.filter(|_| !undeclared.is_empty()) {
+        let (it, noun) = if undeclared.len() == 1 {
+            ("that database", "database")
+        } else {
+            ("one of those databases", "databases")
+        };
+        found.note(format!(
+            "{} also has the {noun} {}, which the stack does not declare and this plan does not change. If you renamed \
+             {it}, the data stays under the old name, and `{new}` starts empty.",
+            input.stack.cluster_address(&declared.name),
+            summarize_names(&undeclared),
+        ));
+    }
+    found
+}

@@ -1,0 +1,85 @@
+//! Settings that cannot change after a cluster's first start. Members that start on retained data need the original values.
+
+use std::collections::BTreeMap;
+
+use db_engine::drivers::driver;
+use tsinfra_model::inventory::ClusterState;
+use tsinfra_model::k8s::views::StatefulSetView;
+use tsinfra_model::plan::rule::Rule;
+
+use crate::planner::facts::databases::versions;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
+
+pub fn check_fixed_settings(
+    earlier: &Findings,
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
+) -> Findings {
+    let mut found = Findings::default();
+    let now = fixed_settings(pool);
+    let Some(before) = cluster.state.and_then(|it| it.immutable_settings.get(&pool.name)) else {
+        return found;
+    };
+    // Adding or removing a volume also changes derived settings, and already has its own refusal.
+    let address = pool.address.to_string();
+    let has_other_volumes =
+        earlier.refusals.iter().any(|it| it.rule == Rule::KeptClaims && it.address == address);
+    let is_set_in_stack = |setting: &str| {
+        pool.cluster.settings.contains_key(setting) || pool.declared.settings.contains_key(setting)
+    };
+    for (setting, reason) in cluster.engine.info().fixed_settings {
+        let (old, new) = (before.get(*setting), now.get(*setting));
+        if old == new || has_other_volumes && !is_set_in_stack(setting) {
+            continue;
+        }
+        let value = |value: Option<&String>| match value {
+            Some(value) => format!("`{value}`"),
+            None => "unset".to_owned(),
+        };
+        found.block(
+            &cluster.address,
+            Rule::Immutable,
+            format!(
+                "`{setting}` was {} when the retained data was written, but is now {}. The setting cannot change: \
+                 {reason}",
+                value(old),
+                value(new)
+            ),
+            "revert the setting, or declare a new cluster and migrate the data",
+        );
+    }
+    found
+}
+
+/// Returns a pool's values for the settings that cannot change after the first start. Skips values that are not literals, such as
+/// those derived from the pod name, because they do not come from the stack.
+fn fixed_settings(pool: &PoolModel<'_>) -> BTreeMap<String, String> {
+    let container = StatefulSetView(pool.manifest).template().main_container();
+    let is_fixed = |name: &str| {
+        driver(pool.cluster.engine)
+            .info()
+            .fixed_settings
+            .iter()
+            .any(|(setting, _)| *setting == name)
+    };
+    container
+        .into_iter()
+        .flat_map(|container| container.literal_env())
+        .filter(|(name, _)| is_fixed(name))
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
+}
+
+/// Saves a cluster's version, engine and immutable settings in the state, to check a later apply that reuses retained data.
+pub fn store_in_inventory(input: &PlanInput<'_>, name: &str, entry: &mut ClusterState) {
+    let Some(cluster) = input.model.cluster(name) else { return };
+    versions::release(input, cluster.declared).clone_into(&mut entry.version);
+    entry.engine = Some(cluster.declared.engine);
+    entry.deleted_members.clear();
+    for pool in &cluster.pools {
+        entry.immutable_settings.insert(pool.name.clone(), fixed_settings(pool));
+    }
+}

@@ -1,0 +1,170 @@
+//! Checks for unusable credentials, default passwords and unprotected databases.
+
+use db_engine::cluster::Role;
+use db_engine::drivers::driver;
+use db_engine::engine::Login;
+use serde_json::Value;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::replication::variable;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::stack::addresses::object_name_for;
+use tsinfra_model::stack::{Cluster, ExposeKind, Stack};
+
+use crate::desired::certificates;
+use crate::desired::members::password;
+use crate::planner::facts::objects::differences::restarts_members;
+use crate::planner::facts::objects::ownership;
+use crate::planner::findings::{Changes, Findings};
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+
+/// Refuses invalid credentials. A cluster bootstrapped with them would reject both tsinfra and its own members.
+pub fn check(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    for (name, invalid) in &input.observed.invalid_credentials {
+        let address = input.stack.cluster_address(name);
+        found.block(address, Rule::Credentials, invalid.reason.clone(), invalid.help.clone());
+    }
+    found
+}
+
+/// Warns that each cluster without certificates is open to any client.
+pub fn warn_insecure(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    let has_certificates = |cluster: &Cluster| {
+        let name = certificates::name(&cluster.name);
+        let secret = ObjectKey::namespaced(Kind::Secret, &input.stack.namespace, name);
+        input.observed.objects.contains_key(&secret)
+    };
+    let clusters = input.stack.clusters.values().filter(|cluster| cluster.is_insecure);
+    for cluster in clusters.filter(|cluster| !has_certificates(cluster)) {
+        let address = input.stack.cluster_address(&cluster.name);
+        found.note(format!(
+            "{address} runs without certificates. Any client that can reach the database can read, change and delete \
+             all its data."
+        ));
+    }
+    found
+}
+
+/// Warns about literal secrets in settings, and about an exposed default password.
+pub fn warn(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    for cluster in input.stack.clusters.values() {
+        for (name, _) in cluster.literal_secrets() {
+            found.note(format!(
+                "Warning: setting `{name}` in {} appears to be a secret. The setting's value is stored as plain text \
+                 in saved plans and in Kubernetes objects. Store the value in a Secret, and use `{{ secret = \
+                 \"NAME\", key = \"KEY\" }}` instead.",
+                input.stack.cluster_address(&cluster.name)
+            ));
+        }
+    }
+    exposed_default_passwords(input.stack)
+        .for_each(|warning| found.note(format!("Warning: {warning}")));
+    found
+}
+
+/// A warning for each cluster that is reachable from outside Kubernetes and has no `credentials`.
+pub fn exposed_default_passwords(stack: &Stack) -> impl Iterator<Item = String> {
+    stack.clusters.values().filter(|it| has_default_password(it)).filter_map(|cluster| {
+        let service = match cluster.expose.kind {
+            ExposeKind::ClusterIp => return None,
+            ExposeKind::NodePort(_) => "NodePort",
+            ExposeKind::LoadBalancer => "LoadBalancer",
+        };
+        Some(format!(
+            "{} is exposed through a {service} Service with the vendor's default password. Any client that can reach \
+             the Service can read and delete all data. {}",
+            stack.cluster_address(&cluster.name),
+            fix(cluster)
+        ))
+    })
+}
+
+/// Reports the default password of a protected cluster that is not exposed.
+pub fn note_default_password(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
+    let mut found = Findings::default();
+    let is_internal = cluster.expose.kind == ExposeKind::ClusterIp;
+    if cluster.protect == Some(true) && is_internal && has_default_password(cluster) {
+        let address = input.stack.cluster_address(&cluster.name);
+        found.note(format!(
+            "Any client that can reach {address} can log in with the vendor's default password. {}",
+            fix(cluster)
+        ));
+    }
+    found
+}
+
+fn has_default_password(cluster: &Cluster) -> bool {
+    cluster.credentials.is_none() && driver(cluster.engine).info().insecure_key.is_none()
+}
+
+fn fix(cluster: &Cluster) -> String {
+    let name = object_name_for(&cluster.name);
+    format!("Set `credentials = {{ secret = \"{name}-root\", generate = true }}` in the cluster.")
+}
+
+/// Refuses to generate a password for a database that may already have one: the new password would not work.
+pub fn check_missing_secret(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let secret = password::key(input.stack, cluster.declared);
+    let Some(secret) = secret.filter(|key| !input.observed.objects.contains_key(key)) else {
+        return found;
+    };
+    let has_default =
+        input.observed.topology(cluster.name).is_some_and(|it| it.login == Login::VendorDefault);
+    let has_members = ownership::owned_by_cluster(input, cluster.name)
+        .any(|(key, _)| matches!(key.kind, Kind::StatefulSet | Kind::PersistentVolumeClaim));
+    if has_members && !has_default {
+        let reason = format!(
+            "the Secret does not exist, and tsinfra cannot log in to {} with the vendor's default password. A new \
+             password would not match the existing database",
+            cluster.address
+        );
+        let help = "restore the Secret from a backup, or create it with the keys `user` and `password` and the current \
+             password. If the database is down and has the default password, apply once without `credentials`";
+        found.block(secret, Rule::Credentials, reason, help);
+    }
+    found
+}
+
+/// Warns if members go on accepting the old password from their login cache after this plan changes the password.
+pub fn warn_cached_login(input: &PlanInput<'_>, changes: &Changes) -> Findings {
+    let mut found = Findings::default();
+    for (name, cluster) in &input.desired.clusters {
+        let changing =
+            input.observed.topology(name).filter(|topology| topology.login != Login::Declared);
+        let Some(cache) = changing
+            .and_then(|topology| driver(cluster.database.engine).login_cache(&topology.version))
+        else {
+            continue;
+        };
+        let seconds = |pod: &Value| {
+            variable(pod, cache.name)
+                .and_then(|it| it.parse().ok())
+                .unwrap_or(cache.default_seconds)
+        };
+        let restarts = |set: &ObjectKey| {
+            changes
+                .get(set)
+                .is_some_and(|it| it.fields.iter().any(|field| restarts_members(input, set, field)))
+        };
+        let serving = cluster
+            .pools
+            .iter()
+            .filter(|pool| pool.role != Role::Control && !restarts(&pool.stateful_set));
+        let pods = serving.flat_map(|pool| input.observed.pods_of(&pool.stateful_set));
+        let longest: Option<u64> = pods.map(|(_, pod)| seconds(&pod.value)).max();
+        if let Some(longest) = longest.filter(|longest| *longest > cache.short_seconds) {
+            let address = input.stack.cluster_address(name);
+            found.note(format!(
+                "Warning: the REST service of {address} accepts the old password for up to {longest} seconds after the \
+                 change (`{}`). To reject the old password sooner, run `tsinfra restart STACK {address}` after this \
+                 apply.",
+                cache.name
+            ));
+        }
+    }
+    found
+}

@@ -1,0 +1,135 @@
+//! Refusals and warnings about asynchronous replication (safety rule 16).
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::{Durability, Role};
+use db_engine::engine::{LagSource, host};
+use db_engine::replication::UNMETERED_WAIT;
+use tsinfra_model::observed::replication::{durability, lag_source};
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{Step, StepId};
+use tsinfra_model::wording::summarize_names;
+
+use crate::desired::members;
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::replication::{describe_unrepaired, lag, unrepaired};
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
+use crate::planner::refusal::RefusalDraft;
+
+/// Warns about or refuses steps that could lose rows, in every cluster that replicates asynchronously.
+pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
+    let mut found = Findings::default();
+    for cluster in &input.model.clusters {
+        let Some(engine) = cluster.engine.info().replication else { continue };
+        let (address, mut notes) = (&cluster.address, Vec::new());
+        let warnings = engine.warnings(&members::spec(input.stack, cluster.declared)).into_iter();
+        notes.extend(warnings.map(|warning| format!("Warning: in {address}, {warning}")));
+        notes.extend(implicit_async_warning(cluster));
+        notes.extend(unmetered_note(input, draft, cluster));
+        notes.extend(check_unclean_stops(input, &mut found, draft, cluster));
+        for note in notes {
+            found.note_for(cluster.sets(), note);
+        }
+    }
+    found
+}
+
+/// The steps of a cluster, including those for pools that the stack no longer declares.
+pub fn steps_of<'a>(
+    input: &PlanInput<'_>,
+    plan: &'a PlanDraft,
+    name: &str,
+) -> Vec<(&'a StepId, &'a Step)> {
+    let live = input.observed.sets_of(name).map(|(set, _)| set.name.as_str());
+    let pools = input.desired.clusters.get(name).into_iter().flat_map(|it| &it.pools);
+    plan.steps.about(live.chain(pools.map(|pool| pool.stateful_set.name.as_str())).chain([name]))
+}
+
+/// Returns a data loss warning if an existing cluster uses asynchronous durability and the stack does not set that explicitly.
+fn implicit_async_warning(cluster: &ClusterModel<'_>) -> Option<String> {
+    let setting = cluster.engine.info().durability_setting?;
+    let declared = cluster.declared;
+    let is_chosen = |pool: &PoolModel<'_>| {
+        declared.durability.is_some()
+            || declared.settings.contains_key(setting)
+            || pool.declared.settings.contains_key(setting)
+    };
+    let pools = cluster.pools.iter().filter(|it| it.role != Role::Control && !is_chosen(it));
+    let is_async = pools.map(|pool| &pool.manifest["spec"]["template"]).any(|template| {
+        durability(declared.engine, template) == Some(Durability::Async)
+            && lag_source(&cluster.database, template) != LagSource::Synchronous
+    });
+    is_async.then(|| {
+        format!(
+            "Warning: possible data loss. {} acknowledges writes before they are on disk, so a power failure or a \
+             killed process can lose rows. Set `durability = \"sync\"`, which restarts its DataNodes, or set \
+             `durability = \"async\"` to accept the risk.",
+            cluster.address
+        )
+    })
+}
+
+/// Returns a note if steps will wait a fixed time for replication, because tsinfra cannot read the lag of some pods.
+fn unmetered_note(
+    input: &PlanInput<'_>,
+    plan: &PlanDraft,
+    cluster: &ClusterModel<'_>,
+) -> Option<String> {
+    let pods = lag(input.observed, &cluster.database)?.unmetered;
+    let waits = |step: &Step| step.catch_up_before().or(step.catch_up_after()).is_some();
+    let is_affected =
+        !pods.is_empty() && steps_of(input, plan, cluster.name).iter().any(|(_, step)| waits(step));
+    is_affected.then(|| {
+        format!(
+            "tsinfra cannot read the replication lag of {}. Steps that depend on those members wait {} s for replication \
+             instead. That wait may be too short under heavy load, and does not detect stalled replication.",
+            summarize_names(&pods.iter().map(String::as_str).collect::<Vec<_>>()),
+            UNMETERED_WAIT.as_secs()
+        )
+    })
+}
+
+/// Refuses to copy a replica from an uncleanly stopped member and delete the other replica. May return a warning instead.
+fn check_unclean_stops(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    draft: &PlanDraft,
+    cluster: &ClusterModel<'_>,
+) -> Option<String> {
+    let damaged = unrepaired(input.observed, &cluster.database);
+    let topology = cluster.topology.filter(|_| !damaged.is_empty())?;
+    let steps = steps_of(input, draft, cluster.name);
+    let catch_ups = steps.iter().filter_map(|(_, step)| step.catch_up_before());
+    let sources: BTreeSet<&str> =
+        catch_ups.flat_map(|it| it.copy_sources(topology)).map(|it| host(it)).collect();
+    let all: Vec<&str> = damaged.iter().map(String::as_str).collect();
+    let used: Vec<&str> = all.iter().copied().filter(|pod| sources.contains(pod)).collect();
+    let describe = |pods: &[&str]| describe_unrepaired(input.observed, &cluster.database, pods);
+    if used.is_empty() {
+        return Some(format!(
+            "Warning: possible data loss. {}. Run `tsinfra repair STACK`.",
+            describe(&all)
+        ));
+    }
+    let address = &cluster.address;
+    let consent = format!("{address}.unclean-stop");
+    let problem = format!(
+        "{}, and this plan deletes replicas that may hold the only copy of those rows",
+        describe(&used)
+    );
+    if input.consents.contains(&consent) {
+        found.used_consents.insert(consent);
+        return Some(format!("Warning: possible data loss. {problem}."));
+    }
+    let repair = match topology.all_running() {
+        true => "run `tsinfra repair STACK` first",
+        false => "recover all members and run `tsinfra repair STACK`",
+    };
+    let help = format!("{repair}, or accept the data loss with --consent {consent}");
+    let refusal = RefusalDraft::new(format!("possible data loss: {problem}"), help);
+    found.refuse(address, Rule::UncleanStop, refusal.with_consents([consent]));
+    None
+}

@@ -1,0 +1,135 @@
+//! The conditions for stopping a cluster, and for starting it again.
+
+use std::collections::BTreeSet;
+
+use db_engine::engine::host;
+use tsinfra_model::k8s::object::{LABEL_CLUSTER, LABEL_STOPPED, ObjectKey};
+use tsinfra_model::names;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::wording::summarize_names;
+
+use crate::planner::facts::membership::live_pools::LivePool;
+use crate::planner::facts::objects::ownership;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::refusal::RefusalDraft;
+use crate::planner::rules::membership::replacements::describe_outage;
+use crate::planner::rules::storage::lost_claims;
+
+/// Refuses a stop that would delete data, or that would leave pods running.
+pub fn check_stop(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    pools: &[LivePool<'_>],
+) -> Findings {
+    let mut found = Findings::default();
+    for member in pools.iter().flat_map(|pool| &pool.members).filter(|it| it.pod.is_some()) {
+        for (claim, _) in member.claims.iter().filter(|(_, live)| live.is_terminating()) {
+            let name = &member.key.name;
+            found.block(
+                claim,
+                Rule::LeavingClaim,
+                format!("data loss: the PVC is being deleted. Stopping {name} would complete the deletion"),
+                "back up the member's data, then follow the advice from `tsinfra status STACK`",
+            );
+        }
+    }
+    let has_set = |pod: &ObjectKey| {
+        let set = names::set_of_pod(pod).and_then(|set| input.observed.objects.get(&set));
+        set.is_some_and(|set| !set.is_terminating())
+    };
+    let mut pods = ownership::pods_of_cluster(input, cluster.name);
+    if let Some((pod, _)) = pods.find(|(pod, _)| !has_set(pod)) {
+        found.block(
+            &cluster.address,
+            Rule::Unapplied,
+            format!("{} has no StatefulSet, so tsinfra could not start the member again", pod.name),
+            "run `tsinfra apply STACK` first",
+        );
+    }
+    found
+}
+
+/// Explains why a cluster's replicas cannot catch up before a stop. `None` if every member of the running pools serves.
+pub fn why_degraded(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    pools: &[LivePool<'_>],
+) -> Option<String> {
+    let Some(topology) = cluster.topology else {
+        return Some(format!(
+            "the database does not respond ({})",
+            describe_outage(input, cluster.name)
+        ));
+    };
+    let mut down: BTreeSet<&str> = topology
+        .members
+        .keys()
+        .filter(|it| topology.is_unreachable(it))
+        .map(|it| host(it))
+        .collect();
+    for pool in pools {
+        for member in &pool.members {
+            if pool.replicas == 0 {
+                down.remove(member.key.name.as_str());
+            } else if !pool.serves(input, member) {
+                down.insert(&member.key.name);
+            }
+        }
+    }
+    let down: Vec<&str> = down.into_iter().collect();
+    let are = if down.len() == 1 { "is" } else { "are" };
+    (!down.is_empty()).then(|| format!("{} {are} not running", summarize_names(&down)))
+}
+
+/// Requires consent to stop a cluster whose replicas cannot catch up first (safety rule 16).
+pub fn require_consent(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, why: &str) -> Findings {
+    let (mut found, address) = (Findings::default(), &cluster.address);
+    let consent = format!("{address}.degraded");
+    let problem = format!(
+        "{why}, so tsinfra cannot wait for the replicas to catch up. Some rows may be on only one volume until the \
+         cluster runs again"
+    );
+    if input.consents.contains(&consent) {
+        found.note(format!("Warning: in {address}, {problem}."));
+        found.used_consents.insert(consent);
+    } else {
+        let help = format!(
+            "recover the cluster first (see `tsinfra status STACK`), or stop it anyway with --consent {consent}"
+        );
+        let refusal = RefusalDraft::new(problem, help).with_consents([consent]);
+        found.refuse(address, Rule::Stopped, refusal);
+    }
+    found
+}
+
+/// Refuses to start members that have lost a PVC. Such a member would start empty, and a seed node would bootstrap a new cluster.
+pub fn check_start(input: &PlanInput<'_>, pool: &LivePool<'_>) -> Findings {
+    let (mut found, names) = (Findings::default(), &input.stack.names);
+    let claims = pool.members.iter().flat_map(|member| names.claims(pool.key, member.ordinal));
+    let is_missing = |claim: &ObjectKey| {
+        names.template_of_claim(&pool.live.value, claim).is_some()
+            && input.observed.objects.get(claim).is_none_or(|live| live.is_terminating())
+    };
+    let missing: Vec<ObjectKey> = claims.filter(is_missing).collect();
+    if missing.is_empty() {
+        return found;
+    }
+    let restore = lost_claims::rebind_help(input, &missing, "each PVC")
+        .unwrap_or_else(|| "restore each PVC and bind it to its original volume".to_owned());
+    found.block(
+        &pool.cluster.address,
+        Rule::KeptClaims,
+        format!(
+            "members would start without their data, because these PVCs were deleted: {}",
+            lost_claims::join_names(&missing)
+        ),
+        format!(
+            "{restore}. If the data is lost, run `kubectl -n {} label statefulset -l {LABEL_CLUSTER}={} \
+             {LABEL_STOPPED}-`, then run `tsinfra plan STACK` for the recovery options",
+            input.stack.namespace, pool.cluster.name
+        ),
+    );
+    found
+}

@@ -1,0 +1,297 @@
+//! The conditions for moving members off a node: the node is cordoned, and each member has somewhere to go.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::Role;
+use db_engine::placement::separation_loss::FailureDomain;
+use tsinfra_model::k8s::object::{
+    Kind, LABEL_HOSTNAME, LABEL_STACK, LABEL_TASK, LABEL_ZONE, ObjectKey,
+};
+use tsinfra_model::k8s::scheduling;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::Connection;
+use tsinfra_model::plan::invocation::kubectl;
+use tsinfra_model::plan::rule::Rule;
+
+use crate::planner::facts::databases::database;
+use crate::planner::facts::membership::destinations::{Destinations, NoDestination};
+use crate::planner::facts::membership::members;
+use crate::planner::facts::membership::residents::{Resident, VacatedNode};
+use crate::planner::facts::storage::free_volumes::node_capacity;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::refusal::RefusalDraft;
+use crate::planner::rules::databases::colocation::consent_address;
+use crate::planner::rules::storage::terminating_claims;
+
+/// The command that cordons or uncordons a node.
+pub fn cordon_command(input: &PlanInput<'_>, verb: &str, node: &str) -> String {
+    match &input.basis.connection {
+        Connection::Sandbox => format!("`tsinfra sandbox {verb} {node}`"),
+        real => format!("`{}`", kubectl(real, &input.stack.namespace, &format!("{verb} {node}"))),
+    }
+}
+
+/// Checks all members of the node before the first one moves, including those that only a later plan moves.
+pub fn check<'a>(
+    input: &'a PlanInput<'a>,
+    node: VacatedNode<'a>,
+    residents: &[Resident<'a>],
+) -> Findings {
+    let mut found = check_cordon(input, node, residents);
+    let is_cordoned = !found.is_refused();
+    found.merge(check_undeclared(input, node, residents));
+    let mut destinations = Destinations::new(input, node);
+    for resident in residents {
+        let Resident { cluster, pool, member, is_pinned } = *resident;
+        if found.merge_refused(check_cluster(input, resident)) {
+            continue;
+        }
+        if is_pinned && is_voter(resident) {
+            found.refuse(&pool.address, Rule::Vacate, voter_refusal(resident));
+            continue;
+        }
+        if !is_pinned {
+            found.merge(terminating_claims::refuse_restart(input, pool));
+        }
+        match destinations.place(resident) {
+            // The spread rules give a different result once the node is cordoned.
+            Ok(_) | Err(NoDestination::Spread) if !is_cordoned => {}
+            Err(why) => {
+                found.refuse(&pool.address, Rule::Vacate, no_destination(input, resident, why))
+            }
+            // A re-created member is empty, so it brings no replica next to another.
+            Ok(_) if is_pinned => {}
+            Ok(nodes) => {
+                for domain in shared_domains(node, resident, (&destinations, &nodes)) {
+                    let consent = consent_address(input.stack, cluster.name, domain);
+                    found.merge(require_consent(input, (resident, domain), consent));
+                }
+            }
+        }
+        if is_pinned && node_capacity::local_volumes(input, pool.declared).is_empty() {
+            found.note(format!(
+                "tsinfra cannot check that the StorageClass can provide a volume for {} on another node. Without one, \
+                 the drained member stays Pending.",
+                member.key.name
+            ));
+        }
+    }
+    found
+}
+
+/// tsinfra does not cordon the node itself. That needs the permission to patch every Node, and affects all workloads.
+fn check_cordon(
+    input: &PlanInput<'_>,
+    node: VacatedNode<'_>,
+    residents: &[Resident<'_>],
+) -> Findings {
+    let mut found = Findings::default();
+    let Some(live) = node.live else { return found };
+    let is_accepted = |it: &&Resident<'_>| {
+        it.pool
+            .live
+            .is_some_and(|set| scheduling::mismatch(set.as_set().template(), &live.value).is_none())
+    };
+    let Some(resident) = residents.iter().find(is_accepted) else {
+        return found;
+    };
+    let (reason, help) = match live.as_node().is_cordoned() {
+        true => (
+            format!("{} tolerates the cordon", resident.pool.address),
+            "add a NoSchedule taint that the pool does not tolerate, or remove the toleration from `pod` and apply".to_owned(),
+        ),
+        false => (
+            "the node is not cordoned".to_owned(),
+            format!("run {}, then repeat this command", cordon_command(input, "cordon", node.name)),
+        ),
+    };
+    let reason = format!("{reason}, so Kubernetes could schedule the members on the node again");
+    found.block(ObjectKey::cluster_scoped(Kind::Node, node.name), Rule::Vacate, reason, help);
+    found
+}
+
+/// Refuses pods on the node that the stack owns but does not declare, or that have no StatefulSet to re-create them.
+fn check_undeclared(
+    input: &PlanInput<'_>,
+    node: VacatedNode<'_>,
+    residents: &[Resident<'_>],
+) -> Findings {
+    let (mut found, known) = (Findings::default(), residents.iter().map(|it| &it.member.key));
+    let known: BTreeSet<&ObjectKey> = known.collect();
+    for (key, pod) in input.observed.of_kind(Kind::Pod).filter(|(_, pod)| node.has_pod(pod)) {
+        let is_member =
+            pod.label(LABEL_STACK) == Some(&input.stack.name) && pod.label(LABEL_TASK).is_none();
+        if is_member && !known.contains(key) {
+            let reason = "the pod is on the node, but the stack no longer declares it or its StatefulSet is missing";
+            found.block(key, Rule::Unapplied, reason, APPLY_FIRST);
+        }
+    }
+    found
+}
+
+const APPLY_FIRST: &str = "run `tsinfra apply STACK` first, or revert the change";
+
+/// Refuses to move a member of a stopped cluster, or of a cluster with an unfinished scaling or rollout.
+fn check_cluster(input: &PlanInput<'_>, resident: &Resident<'_>) -> Findings {
+    let (mut found, cluster) = (Findings::default(), resident.cluster);
+    let address = &cluster.address;
+    let is_resized =
+        cluster.pools.iter().any(|pool| pool.live_replicas() != i64::from(pool.replicas()))
+            || database::live_sets_of(input, cluster.name).any(|(set, _)| {
+                input.model.pool(set).is_none() || input.desired.deferred.contains_key(set)
+            });
+    if input.observed.shutdown(&input.stack.name, cluster.name).is_some() {
+        let reason =
+            "the cluster is stopped, and its members can leave a node only while the database runs";
+        found.block(
+            address,
+            Rule::Stopped,
+            reason,
+            format!("run `tsinfra start STACK {address}` first"),
+        );
+    } else if is_resized {
+        found.block(
+            address,
+            Rule::Unapplied,
+            "the cluster's pools differ from the stack in name or size",
+            APPLY_FIRST,
+        );
+    } else if has_unfinished_rollout(input, resident) {
+        let reason = "a rolling restart of the pool is unfinished, so a moved member would start with different settings";
+        found.block(
+            &resident.pool.address,
+            Rule::Unapplied,
+            reason,
+            "run `tsinfra apply STACK` first",
+        );
+    }
+    found
+}
+
+fn has_unfinished_rollout(input: &PlanInput<'_>, resident: &Resident<'_>) -> bool {
+    let pod = resident.member.pod.filter(|_| !resident.is_moving());
+    pod.is_some_and(|pod| members::has_old_template(input, resident.pool, pod, false))
+}
+
+/// True if a member is a ConfigNode, or one of the first members of the seed pool, which have the mnodes.
+pub fn is_voter(resident: &Resident<'_>) -> bool {
+    let Resident { cluster, pool, member, .. } = *resident;
+    pool.role == Role::Control || pool.is_seed && member.ordinal < cluster.declared.voters
+}
+
+/// Refuses to re-create a voter, because the quorum would be smaller until the new member has joined (safety rule 3).
+fn voter_refusal(resident: &Resident<'_>) -> RefusalDraft {
+    let Resident { cluster, pool, member, .. } = *resident;
+    let (name, voter) = (&member.key.name, cluster.engine.info().terms.voter);
+    let fix = match pool.role {
+        Role::Control => format!(
+            "replace [{}] with a new pool whose tier has no volume on this node, and apply. The new {voter}s join before \
+             the old ones leave",
+            pool.address
+        ),
+        _ => format!(
+            "to remove the node permanently, switch it off and run `tsinfra replace STACK {name}`, which lowers the \
+             redundancy until the member is rebuilt"
+        ),
+    };
+    RefusalDraft::new(
+        format!(
+            "{name} has a local volume on the node and is a voting {voter}. Re-creating it would shrink the quorum"
+        ),
+        format!("{fix}. For a reboot, no member has to move: use `kubectl drain`"),
+    )
+}
+
+fn no_destination(
+    input: &PlanInput<'_>,
+    resident: &Resident<'_>,
+    why: NoDestination,
+) -> RefusalDraft {
+    let local = node_capacity::local_volumes(input, resident.pool.declared).into_iter();
+    let volumes: Vec<String> = local
+        .map(|it| {
+            format!("a volume of at least {} to {}", it.size, input.stack.tier_address(&it.tier))
+        })
+        .collect();
+    let add_volumes = |node: &str| {
+        format!("add {} on {node}, and run `tsinfra apply STACK`", volumes.join(" and "))
+    };
+    let (reason, help) = match why {
+        NoDestination::Nodes => (
+            "no other Ready node accepts the pool's pods",
+            "add or uncordon a node that matches the pool's `pod` settings".to_owned(),
+        ),
+        NoDestination::VolumeZone => (
+            "no other node that accepts the pool's pods can attach its volume",
+            "add or uncordon a node in the zone of the volume".to_owned(),
+        ),
+        NoDestination::FreeVolumes => (
+            "no other node that accepts the pool's pods has free volumes for it",
+            add_volumes("another node"),
+        ),
+        NoDestination::Spread => (
+            "the pool's required topology spread excludes every node that its volumes allow",
+            match volumes.is_empty() {
+                true => "add a node in the same zone that has no member of this pool".to_owned(),
+                false => add_volumes("a node in the same zone that has no member of this pool"),
+            },
+        ),
+    };
+    RefusalDraft::new(
+        format!("{} would stay Pending, because {reason}", resident.member.key.name),
+        help,
+    )
+}
+
+/// The kinds of failure domain that a member has to itself now, and may share with a peer on one of `nodes`.
+fn shared_domains(
+    vacated: VacatedNode<'_>,
+    resident: &Resident<'_>,
+    (destinations, nodes): (&Destinations<'_>, &[&LiveObject]),
+) -> Vec<FailureDomain> {
+    let Resident { cluster, pool, member, .. } = *resident;
+    let is_peer = |role: Role| {
+        role != Role::Compute && (role == Role::Control) == (pool.role == Role::Control)
+    };
+    let peers = cluster.pools.iter().filter(|it| is_peer(it.role) && is_peer(pool.role));
+    let peers = peers.flat_map(|it| &it.members).filter(|it| it.key != member.key);
+    let peers: Vec<&LiveObject> = peers.filter_map(|it| destinations.node_of(&it.key)).collect();
+    let is_lost = |(_, label): &(FailureDomain, &str)| {
+        let used: BTreeSet<&str> = peers.iter().filter_map(|node| node.label(label)).collect();
+        let is_shared = |node: &LiveObject| node.label(label).is_some_and(|it| used.contains(it));
+        !vacated.live.is_some_and(is_shared) && nodes.iter().any(|node| is_shared(node))
+    };
+    let all = [(FailureDomain::Host, LABEL_HOSTNAME), (FailureDomain::Zone, LABEL_ZONE)];
+    all.into_iter().filter(is_lost).map(|(domain, _)| domain).collect()
+}
+
+/// Safety rule 16: replicas end up on fewer nodes or in fewer zones only with consent.
+fn require_consent(
+    input: &PlanInput<'_>,
+    (resident, domain): (&Resident<'_>, FailureDomain),
+    consent: String,
+) -> Findings {
+    let (mut found, name, title) =
+        (Findings::default(), &resident.member.key.name, resident.pool.title);
+    let (place, fix) = match domain {
+        FailureDomain::Host => ("node", format!("add a node that has no {title}")),
+        FailureDomain::Zone => (
+            "zone",
+            format!(
+                "keep {name} in its zone with a `pod.node_selector` or `spread`, and a spare node there"
+            ),
+        ),
+    };
+    let reason = format!(
+        "risk of data loss or downtime if one {place} fails. Kubernetes may make {name} share a {place} with another {title}"
+    );
+    if input.consents.contains(&consent) {
+        found.note(format!("Warning: {reason}."));
+    } else {
+        let help = format!("{fix}, or accept the risk with --consent {consent}");
+        let refusal = RefusalDraft::new(reason, help).with_consents([consent]);
+        found.refuse(&resident.cluster.address, Rule::Placement, refusal);
+    }
+    found
+}

@@ -1,0 +1,100 @@
+//! Warns about pods that fit on no Kubernetes node. This is not a refusal, because a cluster autoscaler may add a larger node
+//! once the pods are Pending.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::stack::quantity::Quantity;
+use tsinfra_model::stack::{Pool, Stack};
+use tsinfra_model::wording::bytes;
+
+use crate::desired::{Desired, spread};
+use crate::planner::facts::databases::regions;
+use crate::planner::facts::objects::nodes::why_unschedulable;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::rules::objects::admission::pools_with_new_pods;
+
+/// True if the Nodes have not been listed yet (as with a stack without local volumes) but are needed: to check that new pods fit
+/// on a node, to find members that share a node or a zone, or to place replicas by zone.
+pub fn needs_node_list(stack: &Stack, desired: &Desired, observed: &Observed) -> bool {
+    observed.of_kind(Kind::Node).next().is_none()
+        && (!pools_with_new_pods(stack, desired, observed).is_empty()
+            || stack.requested.command().is_some()
+            || observed.of_kind(Kind::StatefulSet).any(|(key, live)| {
+                live.is_rolling() && desired.pending_restarts(observed, key).is_empty()
+            })
+            || spread::report::needs_nodes(desired, observed)
+            || desired
+                .clusters
+                .values()
+                .any(|it| regions::separation::movable_replicas(observed, it).is_some())
+            || !regions::clusters_needing_replica_map(stack, desired, observed).is_empty())
+}
+
+/// Warns about pools whose new pods are too large for every eligible node.
+pub fn warn(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    let pools = pools_with_new_pods(input.stack, input.desired, input.observed);
+    let sets: BTreeSet<_> = pools.iter().map(|it| it.set).collect();
+    for pool in input.model.pools().filter(|pool| sets.contains(&pool.stateful_set)) {
+        let nodes = input.observed.of_kind(Kind::Node).map(|(_, node)| node);
+        let eligible = nodes.filter(|node| why_unschedulable(node, &pool.declared.pod).is_none());
+        if let Some(why) =
+            why_too_large(pool.declared, eligible.filter_map(NodeAllocatable::from_node))
+        {
+            found.note_for([&pool.stateful_set], format!(
+                "No Kubernetes node is large enough for the pods of {}: {why}. The pods stay Pending until a larger \
+                 node is added. To avoid this, reduce the pool's `resources`.",
+                pool.address
+            ));
+        }
+    }
+    found
+}
+
+struct NodeAllocatable {
+    cpu_milli: u64,
+    memory: u64,
+}
+
+impl NodeAllocatable {
+    fn from_node(node: &LiveObject) -> Option<Self> {
+        let cpu: Quantity = node.as_node().allocatable_cpu()?.parse().ok()?;
+        let memory: Quantity = node.as_node().allocatable_memory()?.parse().ok()?;
+        Some(Self { cpu_milli: cpu.milli(), memory: memory.bytes() })
+    }
+}
+
+/// Explains why a pool's pod is too large for all of `nodes`. `None` if the pod fits on a node, or if `nodes` is empty.
+fn why_too_large(pool: &Pool, nodes: impl Iterator<Item = NodeAllocatable>) -> Option<String> {
+    let (cpu, memory) = pool.pod_requests();
+    let too_small =
+        |node: NodeAllocatable| (cpu > node.cpu_milli || memory > node.memory).then_some(node);
+    let nodes: Vec<NodeAllocatable> = nodes.map(too_small).collect::<Option<_>>()?;
+    let max_cpu = nodes.iter().map(|node| node.cpu_milli).max()?;
+    let max_memory = nodes.iter().map(|node| node.memory).max()?;
+    let describe = |wanted: String, max: String| {
+        format!("each pod requests {wanted}, but the largest node has {max} allocatable")
+    };
+    Some(if cpu > max_cpu {
+        describe(format!("{} CPUs", format_cpus(cpu)), format_cpus(max_cpu))
+    } else if memory > max_memory {
+        describe(format!("{} of memory", bytes(memory)), bytes(max_memory))
+    } else {
+        format!(
+            "no node has both {} CPUs and {} of memory allocatable",
+            format_cpus(cpu),
+            bytes(memory)
+        )
+    })
+}
+
+fn format_cpus(milli: u64) -> String {
+    let (cores, fraction) = (milli / 1000, format!("{:03}", milli % 1000));
+    match fraction.trim_end_matches('0') {
+        "" => cores.to_string(),
+        fraction => format!("{cores}.{fraction}"),
+    }
+}

@@ -1,0 +1,82 @@
+//! Explains why members cannot be removed from a pool.
+
+use tsinfra_model::plan::remedy::MemberFix;
+
+use crate::planner::facts::membership::departures::ShrinkingPool;
+use crate::planner::facts::membership::removal::DepartureError;
+use crate::planner::facts::membership::retired_pools;
+use crate::planner::facts::objects::nodes;
+use crate::planner::input::PlanInput;
+use crate::planner::refusal::{RefusalDraft, consent_flags};
+use crate::planner::rules::membership::forced_removals;
+use crate::planner::rules::membership::forced_removals::FIX_RESCHEDULE;
+use crate::planner::rules::membership::replacements::describe_outage;
+
+pub fn refusal(
+    input: &PlanInput<'_>,
+    shrinking: &ShrinkingPool<'_>,
+    error: DepartureError,
+) -> RefusalDraft {
+    let (cluster, pool) = (&shrinking.cluster.name, shrinking.desired);
+    let address = input.stack.pool_address(cluster, &pool.name);
+    let cancel_help = match retired_pools::is_retired(pool) {
+        true => format!(
+            "put [{address}] back into the stack (if you renamed the pool, add a [[moved]] block instead)"
+        ),
+        false => format!("set nodes = {}", shrinking.current_replicas),
+    };
+    match error {
+        DepartureError::PermanentVoters => RefusalDraft::new(
+            format!("{}s are voting members, and removing them is not supported yet", pool.title),
+            cancel_help,
+        ),
+        DepartureError::Unreachable => {
+            let why = describe_outage(input, cluster);
+            RefusalDraft::new(
+                format!("cannot drain members while the database does not respond: {why}"),
+                format!("restore access to the database, or {cancel_help}"),
+            )
+        }
+        DepartureError::StoppedEarly(pod) => RefusalDraft::new(
+            format!("{} was stopped before it was decommissioned", pod.name),
+            format!(
+                "scale its StatefulSet back up, or {cancel_help}, or wait until the database reports the member as down"
+            ),
+        ),
+        DepartureError::RetiredAndStopped(error) => {
+            let refusal = refusal(input, shrinking, *error);
+            let lost = match refusal.consents.is_empty() {
+                true => String::new(),
+                false => format!(
+                    ". If the member's data cannot be recovered, force-remove the member with {} instead",
+                    consent_flags(&refusal.consents)
+                ),
+            };
+            let help = format!(
+                "put [{address}] back into the stack and apply to start its members, then remove the pool again{lost}"
+            );
+            RefusalDraft { help, ..refusal }
+        }
+        DepartureError::Engine(unsupported) => unsupported.into(),
+        DepartureError::NeedsForce(pod, refused, forced) => {
+            let elsewhere = match input
+                .model
+                .pool(&pool.stateful_set)
+                .is_none_or(|it| nodes::has_node_local_volumes(input, it))
+            {
+                true => String::new(),
+                false => format!(". If the member's node has failed, {FIX_RESCHEDULE}"),
+            };
+            let (suggestion, consents) = forced_removals::suggestion(&pod, &forced);
+            RefusalDraft::new(refused.reason, format!("{}{elsewhere}. {suggestion}", refused.help))
+                .with_consents(&consents)
+                .with_remedy(&pod.name, MemberFix::Consent(consents))
+        }
+        DepartureError::CannotForce(pod, unsupported) => {
+            RefusalDraft::from(unsupported).with_prefix(&pod.name)
+        }
+        DepartureError::DataLoss(pod, forced) => {
+            forced_removals::data_loss_refusal(&forced, Some(&pod)).with_prefix(&pod.name)
+        }
+    }
+}

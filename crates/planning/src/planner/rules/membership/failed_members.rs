@@ -1,0 +1,286 @@
+//! Refusals and advice for members whose Kubernetes node has failed.
+
+use std::collections::BTreeMap;
+
+use db_engine::cluster::Role;
+use db_engine::drivers::driver;
+use db_engine::engine::MemberState;
+use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::plan::remedy::MemberFix;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{Action, Step};
+use tsinfra_model::plan::{ChangeOperation, Plan, Refusal};
+use tsinfra_model::stack::Cluster;
+use tsinfra_model::wording;
+
+use crate::desired::members;
+use crate::planner::facts::membership::dead_member::{
+    DeadMember, ReplacementStatus, is_skipped_by_scale_out,
+};
+use crate::planner::facts::membership::seed;
+use crate::planner::facts::objects::differences::restarts_members;
+use crate::planner::facts::objects::nodes::{
+    PodNodeState, has_node_local_volumes, is_lost_with_node, node_state, {self},
+};
+use crate::planner::facts::objects::ownership;
+use crate::planner::findings::{Changes, Findings};
+use crate::planner::input::PlanInput;
+use crate::planner::model::member::MemberModel;
+use crate::planner::model::pool::PoolModel;
+use crate::planner::refusal::RefusalDraft;
+use crate::planner::rules::membership::forced_removals::FIX_RESCHEDULE;
+use crate::planner::rules::membership::replacements;
+
+/// Refuses to replace a member that holds the last replica of some data, or several members at once. A running member is not
+/// replaced.
+pub fn check(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    check_empty_volumes(input, &mut found);
+    let mut is_first = true;
+    for lost in &DeadMember::all(input) {
+        let refused = match lost.replacement_status(input) {
+            Ok(ReplacementStatus::Running) => {
+                found.note(format!("{} is running, so it is not replaced.", lost.pod.name));
+                None
+            }
+            Ok(ReplacementStatus::Starting) => {
+                found.note(format!(
+                    "The old {} no longer exists, and an empty member is starting in its place. Run `tsinfra status \
+                     STACK` to see what the pod is waiting for. If this pod is in fact the failed member, label \
+                     its PVC {LABEL_FORCE_REMOVED}=true.",
+                    lost.pod.name
+                ));
+                None
+            }
+            Ok(ReplacementStatus::Lost(_)) if std::mem::replace(&mut is_first, false) => None,
+            Ok(ReplacementStatus::Lost(_)) => Some(RefusalDraft::new(
+                "only one member can be replaced at a time",
+                "replace this member in the next run, after the first member's replicas have been re-created",
+            )),
+            Err(error) => Some(replacements::refusal(input, lost, error)),
+        };
+        if let Some(refusal) = refused {
+            found.refuse(&lost.pool.address, Rule::Replace, refusal.with_prefix(&lost.pod.name));
+        }
+    }
+    found
+}
+
+/// Reports members whose node appears to be down and members whose replacement is unfinished, each with a fix.
+pub fn report(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    for member in pool.members.iter().filter(|_| pool.topology.is_some()) {
+        report_member(input, &mut found, pool, member);
+    }
+    found
+}
+
+/// Whether the member would bootstrap a second cluster if it started empty.
+fn is_fixed_seed(input: &PlanInput<'_>, cluster: &Cluster, address: &str) -> bool {
+    driver(cluster.engine).info().bootstrap_statement.is_none()
+        && members::spec(input.stack, cluster).seed_host == address
+        && !seed::can_rejoin_via_peer(input, &cluster.name, address)
+        && !seed::needs_cluster_id(input, &cluster.name, address)
+}
+
+fn report_member(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    pool: &PoolModel<'_>,
+    member: &MemberModel<'_>,
+) {
+    let pod = &member.key;
+    let runs = member.entry.is_some_and(|entry| entry.state != MemberState::Unknown);
+    if runs || input.is_declared_lost(pod) {
+        return;
+    }
+    let is_node_down = is_lost_with_node(input, pool, member.ordinal)
+        || member.pod.is_some_and(|live| node_state(input, live) == PodNodeState::Down);
+    let is_started = member
+        .claims
+        .iter()
+        .any(|(_, claim)| claim.label(LABEL_FORCE_REMOVED).is_some() && !claim.is_terminating());
+    let name = &pod.name;
+    if is_started {
+        let text = format!(
+            "{name} is marked as failed, but its replacement has not finished. Run `tsinfra replace STACK {name}` to \
+             continue."
+        );
+        found.note_remedy(name, MemberFix::Replace, text);
+    } else if is_node_down && member.entry.is_some() {
+        let (can_replace, fix) = match DeadMember::from_pod(input, pod.clone()) {
+            _ if !has_node_local_volumes(input, pool) => (false, FIX_RESCHEDULE.to_owned()),
+            _ if is_fixed_seed(input, pool.cluster, member.address) => {
+                (true, format!("run `tsinfra replace STACK {name}` to see the recovery options"))
+            }
+            lost => match lost.and_then(|lost| replacements::removal_refusal(input, &lost)) {
+                None => (
+                    true,
+                    format!(
+                        "run `tsinfra replace STACK {name}` to replace the member with an empty one"
+                    ),
+                ),
+                Some(RefusalDraft { reason, help, .. }) => (
+                    false,
+                    format!(
+                        "the member must be replaced. tsinfra cannot replace the member yet, because {reason}. To \
+                         resolve this, {help}"
+                    ),
+                ),
+            },
+        };
+        let text = format!(
+            "The Kubernetes node of {name} is down, and the database cannot reach the member. If the node will not \
+             recover, {fix}."
+        );
+        let fix =
+            if can_replace { MemberFix::Replace } else { MemberFix::ResolveNote(text.clone()) };
+        found.note_remedy(name, fix, text);
+    }
+}
+
+/// Notes that a replaced voter stays out of the quorum until the next plan. Voters can change only while all other voters run.
+pub fn note_missing_voter(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Findings {
+    let mut found = Findings::default();
+    let Some(topology) = lost.cluster.topology else {
+        return found;
+    };
+    // If the engine does not choose voters by statement, an empty member joins and votes automatically.
+    let votes_automatically = lost.cluster.engine.info().voters_count().is_none();
+    if topology.voters.contains_key(&lost.address) && !votes_automatically {
+        found.note(format!(
+            "{} was a voting member of the metadata quorum of {}, together with {}. The next plan adds the member back \
+             to the quorum.",
+            lost.pod.name,
+            input.stack.cluster_address(lost.name),
+            wording::count(topology.voters.len() - 1, "other"),
+        ));
+    }
+    found
+}
+
+/// Refuses to restart other members, re-create a StatefulSet or scale in while the failed member `lost` is down.
+pub fn refuse_concurrent_changes(
+    input: &PlanInput<'_>,
+    changes: &Changes,
+    lost: &DeadMember<'_>,
+) -> Findings {
+    let mut found = Findings::default();
+    let is_disruptive = |pool: &&PoolModel<'_>| {
+        changes.get(&pool.stateful_set).is_some_and(|change| {
+            change.operation == ChangeOperation::Replace
+                || change
+                    .fields
+                    .iter()
+                    .any(|field| restarts_members(input, &pool.stateful_set, field))
+        })
+    };
+    if let Some(pool) = lost.cluster.pools.iter().find(is_disruptive) {
+        let set = &pool.stateful_set;
+        let help = match pool.live.is_some() {
+            true => {
+                "revert the change in the stack, replace the member, then apply the change again"
+                    .to_owned()
+            }
+            false => format!("{}, then replace the member", replacements::restore_pool_help(pool)),
+        };
+        found.block(
+            &lost.pool.address,
+            Rule::Replace,
+            format!("cannot change {set} while {} is down", lost.pod.name),
+            help,
+        );
+    }
+    // Running control members cannot be removed either while a member is down.
+    let is_affected = |pool: &&PoolModel<'_>| {
+        let is_running = |set: &LiveObject| set.is_fully_ready(pool.live_replicas());
+        pool.stateful_set == lost.pool.stateful_set
+            || pool.role == Role::Control && pool.live.is_some_and(is_running)
+    };
+    for pool in lost.cluster.pools.iter().filter(is_affected) {
+        let (current, wanted) = (pool.live_replicas(), i64::from(pool.replicas()));
+        if current > wanted {
+            found.block(
+                &pool.address,
+                Rule::ScaleIn,
+                format!(
+                    "cannot scale in from {current} members to {wanted} while {} is down",
+                    lost.pod.name
+                ),
+                format!("set nodes = {current}, replace the member, then lower `nodes`"),
+            );
+        }
+    }
+    found
+}
+
+/// Reports pods on NotReady nodes, where no kubelet can confirm that they have stopped.
+pub fn note_stuck_pods(input: &PlanInput<'_>, cluster: &str) -> Findings {
+    let mut found = Findings::default();
+    let pods = ownership::pods_of_cluster(input, cluster);
+    let mut by_node: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (key, pod) in pods.filter(|(_, pod)| nodes::node_state(input, pod) == PodNodeState::Down) {
+        let node = pod.as_pod().node_name().unwrap_or_default();
+        // Kubernetes removes the pods of a deleted Node automatically.
+        if input.observed.node(node).flatten().is_some() {
+            by_node.entry(node).or_default().push(&key.name);
+        }
+    }
+    for (node, pods) in by_node {
+        found.note(format!(
+            "Node {node} is NotReady, so Kubernetes cannot confirm that {} stopped. If the node will not recover, run \
+             `kubectl delete node {node}` so that Kubernetes removes its pods.",
+            match pods.as_slice() {
+                [pod] => format!("{pod} has"),
+                pods => format!("{} have", pods.join(", ")),
+            }
+        ));
+    }
+    found
+}
+
+/// Refuses to wait for members with new, empty volumes. The database rejects them because it still expects the old members.
+fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
+    for pool in input.model.pools() {
+        let all = pool.members.iter().filter_map(|it| DeadMember::from_pod(input, it.key.clone()));
+        let needs_replacement = |lost: &DeadMember<'_>| {
+            lost.has_new_volumes(input) && !input.is_declared_lost(&lost.pod)
+        };
+        for lost in all.filter(needs_replacement) {
+            let name = &lost.pod.name;
+            let reason = format!(
+                "{name} has a new, empty volume, but the database still expects the member that used the old volume"
+            );
+            let help = format!(
+                "run `tsinfra replace STACK {name}`. The pod then joins as a new member, and the lost replicas are \
+                 re-created on the other members and stay there"
+            );
+            if is_skipped_by_scale_out(input, &pool.stateful_set, lost.ordinal) {
+                found.note_remedy(
+                    name,
+                    MemberFix::Replace,
+                    format!("{reason}. After this scale-out, {help}."),
+                );
+                continue;
+            }
+            let refusal = RefusalDraft::new(reason, help).with_remedy(name, MemberFix::Replace);
+            found.refuse(&pool.address, Rule::Replace, refusal);
+        }
+    }
+}
+
+/// Refuses `tsinfra replace` for a member whose pod is ready, unless the plan replaces it or finishes its replacement.
+pub fn check_running(observed: &Observed, pod: &ObjectKey, plan: &Plan) -> Option<Refusal> {
+    let is_ready = observed.objects.get(pod).is_some_and(|live| live.is_serving());
+    // The new member of an interrupted replacement has no ids on its PVCs yet.
+    let is_new = |step: &Step| matches!(&step.action, Action::Identify { claims, .. } if claims.keys().any(|it| observed.names().member_of_claim(it) == Some(&pod.name)));
+    let is_replaced = plan.replaces.is_some() || plan.steps.values().any(is_new);
+    (is_ready && !is_replaced && plan.refusals.is_empty()).then(|| Refusal {
+        address: pod.to_string(),
+        rule: Rule::Replace,
+        reason: format!("{} is running. `replace` is only for a member whose node or disk has failed", pod.name),
+        help: format!("to restart the member, run `tsinfra restart STACK {}`. To find a failed member, run `tsinfra status STACK`", pod.name),
+        consents: Vec::new(),
+    })
+}

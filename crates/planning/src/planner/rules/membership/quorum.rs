@@ -1,0 +1,263 @@
+//! Refuses restarts that would take too many members offline at once.
+
+use std::collections::BTreeSet;
+
+use db_engine::engine::{MemberState, Topology, TopologyMember, host};
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, ObjectKey};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::FieldChange;
+use tsinfra_model::plan::remedy::MemberFix;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::wording::count;
+
+use crate::desired::DesiredPool;
+use crate::planner::facts::databases::certificates::is_down_after_expiry;
+use crate::planner::facts::membership::dead_member::DeadMember;
+use crate::planner::facts::membership::{members, orphans, quorum};
+use crate::planner::facts::objects::differences;
+use crate::planner::facts::objects::nodes::why_unschedulable;
+use crate::planner::facts::storage::directories;
+use crate::planner::facts::storage::directories::find_node;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::model::pool::PoolModel;
+use crate::planner::refusal::RefusalDraft;
+use crate::planner::rules::membership::node_volumes::describe_rejection;
+use crate::planner::rules::membership::{node_fit, replacements};
+use crate::planner::rules::storage::terminating_claims;
+
+/// Refuses to re-create a StatefulSet with too few replicas for its orphaned pods, which would stop members before they are
+/// drained.
+pub fn check_orphans(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    let orphaned = input.observed.of_kind(Kind::Pod).filter(|(_, pod)| orphans::is_orphaned(pod));
+    let ours = orphaned.filter(|(_, pod)| orphans::stateful_set_name(input, pod).is_some());
+    let pools: BTreeSet<(&str, &str)> = ours
+        .filter_map(|(_, pod)| Some((pod.label(LABEL_CLUSTER)?, pod.label(LABEL_POOL)?)))
+        .collect();
+    for (cluster, pool) in pools {
+        let Some(desired) = input.desired.clusters.get(cluster) else { continue };
+        let set = input.stack.stateful_set(cluster, pool);
+        let pods = orphans::for_stateful_set(input, &set);
+        if pods.is_empty() {
+            continue;
+        }
+        // Members of an undeclared pool are removed without a StatefulSet: see `steps::scale_in::retire_pool`.
+        let wanted = desired.pools.iter().find(|candidate| candidate.stateful_set == set);
+        let Some(replicas) = wanted.map(DesiredPool::replicas) else { continue };
+        let mut undrained = pods.clone();
+        undrained.retain(|(key, _)| {
+            wanted.is_some_and(|it| !orphans::is_decommissioned(input, cluster, it, key))
+        });
+        let needed = orphans::replicas_needed(&undrained);
+        if replicas < needed {
+            let address = input.stack.pool_address(cluster, pool);
+            let members = count(needed as usize, "member");
+            let reason = format!(
+                "the pool has {members} without a StatefulSet, but the stack specifies {replicas}. A new StatefulSet \
+                 would stop the extra members before they are drained"
+            );
+            found.block(address, Rule::ScaleIn, reason, format!("set nodes = {needed}"));
+        }
+    }
+    found
+}
+
+/// Refuses a change that restarts members while another member that shares their quorum is down (safety rules 3 and 4). A restart
+/// that begins with the failed members is allowed, because it can repair them.
+pub fn refuse_unsafe_restart(
+    input: &PlanInput<'_>,
+
+    key: &ObjectKey,
+    live: &LiveObject,
+    fields: &[FieldChange],
+) -> Findings {
+    let mut found = Findings::default();
+    let restarts = fields.iter().any(|field| differences::restarts_members(input, key, field));
+    let cluster = live.label(LABEL_CLUSTER).unwrap_or_default();
+    let (true, Some(desired)) = (restarts, input.model.cluster(cluster)) else {
+        return found;
+    };
+    let Some(pool) = desired.pools.iter().find(|pool| pool.stateful_set == *key) else {
+        return found;
+    };
+    if found.merge_refused(terminating_claims::refuse_restart(input, pool))
+        || refuse_during_drain(&mut found, pool)
+        || found.merge_refused(refuse_unschedulable(input, pool))
+    {
+        return found;
+    }
+    let mut down = quorum::not_ready(input, pool, live);
+    if let Some(not_running) = quorum::not_running(desired, pool) {
+        down.extend(not_running);
+    } else if !is_down_after_expiry(input, cluster) && live.stopped_replicas().is_none() {
+        found.note(format!(
+            "The database of cluster `{}` did not report which members are running. Each restart still waits until the \
+             previous member is ready.",
+            desired.address.name()
+        ));
+    }
+    // If the plan itself recovers members of other pools, the first restart waits for them.
+    for peer in desired.quorum_peers(pool).filter(|peer| peer.stateful_set != pool.stateful_set) {
+        let recovering = quorum::members_to_restore(input, cluster, peer);
+        down.retain(|member| !recovering.contains(member));
+    }
+    let blocked = !down.is_empty()
+        && !quorum::all_in_pool(pool, &down)
+        && !quorum::is_domain_down(input, desired, pool);
+    if blocked {
+        let names: Vec<&str> = down.iter().map(String::as_str).collect();
+        found.block(
+            key,
+            Rule::Quorum,
+            format!(
+                "a rolling restart would stop another member while these members are down: {}",
+                names.join(", ")
+            ),
+            "recover these members first, or revert the change in the stack",
+        );
+    }
+    found
+}
+
+/// The reason that no member of an unchanged pool may restart: a terminating PVC would be deleted, or a member could not start
+/// again.
+pub fn restart_blocker(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> Option<String> {
+    let first = restart_refusals(input, cluster, pool).refusals.pop_first()?;
+    Some(format!("{}: {} ({})", first.address, first.reason, first.help))
+}
+
+/// The refusals behind [`restart_blocker`], for a restart that the user has requested.
+pub fn restart_refusals(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> Findings {
+    let found = terminating_claims::refuse_restart(input, pool);
+    let mut pools = input.model.cluster(cluster).into_iter().flat_map(|it| &it.pools);
+    match pools.find(|it| it.name == pool.name) {
+        Some(pool) if !found.is_refused() => refuse_unschedulable(input, pool),
+        _ => found,
+    }
+}
+
+/// Refuses a restart that would interrupt a member's decommissioning (safety rules 2 and 3). Returns true if the restart was
+/// refused.
+fn refuse_during_drain(found: &mut Findings, pool: &PoolModel<'_>) -> bool {
+    let Some(topology) = pool.topology else {
+        return false;
+    };
+    let mut members = topology.members.iter();
+    let draining = members.find(|(_, member)| member.state == MemberState::Leaving);
+    if let Some((address, member)) = draining {
+        found.block(
+            &pool.stateful_set,
+            Rule::Quorum,
+            format!(
+                "a restart would interrupt the decommissioning of {}, which is moving its data to other members \
+                 (status: {})",
+                host(address),
+                member.status
+            ),
+            "wait until the member is removed from the database (see `tsinfra status STACK`), then plan again",
+        );
+    }
+    draining.is_some()
+}
+
+/// Refuses to restart a pool if a member's volume is on a node that is down or unschedulable (safety rules 3 and 4).
+fn refuse_unschedulable(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let options = &pool.declared.pod;
+    let stranded = pool.members.iter().find_map(|member| {
+        let (node_name, is_gone) = directories::unschedulable_node(input, options, member)?;
+        Some((member.key.clone(), node_name, is_gone))
+    });
+    let Some((pod, node_name, is_gone)) = &stranded else {
+        return node_fit::refuse_restart(input, pool);
+    };
+    let mut can_replace = false;
+    let (why, help) = match is_gone {
+        true => {
+            let name = &pod.name;
+            let lost = DeadMember::from_pod(input, pod.clone());
+            let help = match lost.and_then(|lost| replacements::removal_refusal(input, &lost)) {
+                Some(why) => format!(
+                    "recover the node first. {name} cannot be replaced yet, because {}. To resolve that, {}",
+                    why.reason, why.help
+                ),
+                None => {
+                    can_replace = true;
+                    format!(
+                        "recover the node first. If the node will not recover, run `tsinfra replace STACK {name}`"
+                    )
+                }
+            };
+            ("is down".to_owned(), help)
+        }
+        false => {
+            match find_node(input.observed, node_name)
+                .and_then(|node| why_unschedulable(node, options))
+            {
+                Some(why) => (
+                    describe_rejection(&why),
+                    "first change the node's labels or taints, or change `pod` in the stack"
+                        .to_owned(),
+                ),
+                None => (
+                    "is unschedulable".to_owned(),
+                    format!(
+                        "check `kubectl describe node {node_name}`, then uncordon the node or remove its taint"
+                    ),
+                ),
+            }
+        }
+    };
+    let name = &pod.name;
+    let reason = format!(
+        "{name} could not start again after a restart. The member's volume is on node {node_name}, and that node {why}"
+    );
+    let refusal = match can_replace {
+        true => RefusalDraft::new(reason, help).with_remedy(name, MemberFix::Replace),
+        false => RefusalDraft::new(reason, help),
+    };
+    found.refuse(&pool.stateful_set, Rule::Quorum, refusal);
+    found
+}
+
+/// Refuses a restart while a member is stopped by a scale-down without a drain, because that member's replicas are unavailable.
+pub fn check_stopped_members(
+    input: &PlanInput<'_>,
+
+    (cluster, pool): (&str, &DesiredPool),
+    topology: &Topology,
+) -> Findings {
+    let mut found = Findings::default();
+    let pools = || input.desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
+    let is_declared = |address: &String| pools().any(|pool| pool.addresses.contains(address));
+    let is_force_removed =
+        |address: &String| input.is_declared_lost(&members::pod_at(pool, address));
+    let is_running = |address: &String| {
+        let pod = input.observed.objects.get(&members::pod_at(pool, address));
+        pod.is_some_and(|pod| !pod.is_terminating())
+    };
+    // Check the pod, because the database takes seconds to detect a stopped member.
+    let is_stopped = |(address, member): &(&String, &TopologyMember)| {
+        !is_running(address)
+            && member.regions > 0
+            && !is_declared(address)
+            && !is_force_removed(address)
+    };
+    if let Some((address, _)) = topology.members.iter().find(is_stopped) {
+        let (name, pod) = (host(address), members::pod_at(pool, address));
+        let reason = format!(
+            "a rolling restart would stop another member while {name} is down. {name} was stopped without being \
+             decommissioned"
+        );
+        let help = format!(
+            "increase `nodes` to start {name} again, with no other changes, and then lower `nodes`. Alternatively, \
+             accept the loss of {name} with --consent {pod} and then retry the restart"
+        );
+        let fix = MemberFix::Consent(vec![pod.to_string()]);
+        let refusal =
+            RefusalDraft::new(reason, help).with_consents([pod.clone()]).with_remedy(name, fix);
+        found.refuse(&pool.stateful_set, Rule::Quorum, refusal);
+    }
+    found
+}

@@ -1,0 +1,222 @@
+//! Refusals and warnings for members that cannot be removed, or not yet.
+
+use db_engine::cluster::Role;
+use db_engine::drivers::{driver, terms_for_member};
+use db_engine::placement::evacuate::EvacuationError;
+use serde_json::Value;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::remedy::MemberFix;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::{ChangeOperation, FieldChange};
+use tsinfra_model::wording::{bytes as size, count};
+
+use crate::desired::DesiredPool;
+use crate::planner::facts::databases::regions::RegionContext;
+use crate::planner::facts::membership::departures::ShrinkingPool;
+use crate::planner::facts::membership::removal::DepartingMember;
+use crate::planner::facts::membership::retired_pools;
+use crate::planner::findings::{Changes, Findings};
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
+use crate::planner::refusal::RefusalDraft;
+use crate::planner::rules::membership::departures;
+
+const NO_SPACE_FIX: &str =
+    "keep more members, or expand the volumes of the remaining members first";
+
+/// Reports the departing members that `apply` waits for because they are not ready.
+pub fn report_unready_members(departing_members: &[(u32, DepartingMember)]) -> Findings {
+    let mut found = Findings::default();
+    let is_down = |member: &DepartingMember| {
+        member.listed.as_ref().is_some_and(|it| it.down_status.is_some())
+    };
+    for (_, DepartingMember { pod, .. }) in
+        departing_members.iter().filter(|(_, member)| is_down(member))
+    {
+        let text = format!(
+            "{} is not ready, so `apply` waits for it. If the member has failed permanently, force-remove it with \
+             `--consent {pod}`.",
+            pod.name
+        );
+        found.note_remedy(&pod.name, MemberFix::Consent(vec![pod.to_string()]), text);
+    }
+    found
+}
+
+/// Whether the scale-in of one of the cluster's pools is already refused.
+pub fn is_refused(earlier: &Findings, regions: &RegionContext<'_>) -> bool {
+    let pools = format!("{}.", regions.input.stack.cluster_address(regions.cluster));
+    earlier.refusals.iter().any(|it| it.rule == Rule::ScaleIn && it.address.starts_with(&pools))
+}
+
+pub fn warn_unknown_placement(input: &PlanInput<'_>, cluster: &str, why: &str) -> Findings {
+    let mut found = Findings::default();
+    let Some(topology) = input.observed.topology(cluster) else {
+        return found;
+    };
+    if let Some(holder) = topology.members.values().find(|member| member.regions > 0) {
+        let pools = input.desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
+        let storage_pools: Vec<&DesiredPool> =
+            pools.filter(|pool| pool.role.stores_data()).collect();
+        let (cluster, held) =
+            (input.stack.cluster_address(cluster), terms_for_member(&holder.kind).shard);
+        found.note_for(storage_pools.iter().map(|pool| &pool.stateful_set), format!(
+            "The database did not report the placement of the {held}s in {cluster} ({why}). tsinfra cannot show how \
+             this plan affects them, or check that the remaining members have enough space."
+        ));
+    }
+    found
+}
+
+/// Refuses a scale-in in which a replica on a departing member has no valid target.
+pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) -> Findings {
+    let mut found = Findings::default();
+    let (held, engine) = (regions.replica_map, regions.engine);
+    let id = |group: u32| held.groups.get(group as usize).copied().unwrap_or(-1);
+    let saturate = |bytes: u128| u64::try_from(bytes).unwrap_or(u64::MAX);
+    let (reason, help) = match failure {
+        EvacuationError::NoValidTarget { group, from, conflicts: bars } if bars.closed == 0 => (
+            format!(
+                "cannot move {} {} off {}, because every remaining member already holds a replica of it",
+                driver(engine).info().terms.id_prefix,
+                id(*group),
+                regions.name(*from),
+            ),
+            "keep more members",
+        ),
+        EvacuationError::NoValidTarget { group, from, conflicts: bars } => (
+            format!(
+                "cannot move {} {} off {} (members that already hold a replica of it: {}, members that accept no \
+                 replicas: {})",
+                driver(engine).info().terms.id_prefix,
+                id(*group),
+                regions.name(*from),
+                bars.holders,
+                bars.closed
+            ),
+            "keep more members, or first recover the members that accept no replicas",
+        ),
+        EvacuationError::Capacity { needed, available } => (
+            format!(
+                "not enough free space: the members to be removed hold {}, but the remaining members have room for \
+                 only {}",
+                size(saturate(*needed)),
+                size(saturate(*available))
+            ),
+            NO_SPACE_FIX,
+        ),
+        EvacuationError::TargetsFull { group, from, bytes, max_free: most_room, .. } => (
+            format!(
+                "not enough free space to drain the members: {} {} on {} needs {}, but no eligible member has room for \
+                 more than {}",
+                driver(engine).info().terms.id_prefix,
+                id(*group),
+                regions.name(*from),
+                size(*bytes),
+                size(*most_room)
+            ),
+            NO_SPACE_FIX,
+        ),
+    };
+    found.block(regions.input.stack.cluster_address(regions.cluster), Rule::ScaleIn, reason, help);
+    found
+}
+
+/// Refuses to remove undeclared pools whose members cannot be drained now. Adds a note for each pool that is removed, because the
+/// user may only have meant to rename the pool.
+pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let name = cluster.name;
+    let pools = retired_pools::pools(input, name, cluster);
+    for pool in &pools {
+        let live = input.observed.objects.get(&pool.stateful_set);
+        if !retired_pools::exists(input, &pool.stateful_set) {
+            // The StatefulSet was deleted, but its members may not have been removed from the database.
+            if cluster.topology.is_some() {
+                found.merge(check(input, name, pool));
+            }
+        } else if live.is_some_and(LiveObject::is_terminating) {
+            let help = "wait for the deletion to finish, then plan again";
+            found.block(
+                &pool.stateful_set,
+                Rule::Leaving,
+                "the StatefulSet is being deleted",
+                help,
+            );
+        } else if retired_pools::is_deferred(input, name, cluster) && pool.role != Role::Control {
+            let when = match retired_pools::awaited_pods(input, name, cluster).is_empty() {
+                true => "once all other members are running and the database responds",
+                false => "once the new pods are scheduled and their nodes and zones are known",
+            };
+            found.note_for([&pool.stateful_set], format!(
+                "{} is kept for now, although the stack no longer declares its pool. The next plan drains the \
+                 pool's members, {when}.",
+                pool.stateful_set
+            ));
+        } else if !found.merge_refused(check(input, name, pool)) {
+            let address = input.stack.pool_address(name, &pool.name);
+            let first = match pool.role {
+                Role::Control => "decommissions the pool's members one at a time",
+                _ => "moves the pool's data to the remaining members",
+            };
+            found.note_for([&pool.stateful_set], format!(
+                "The stack no longer declares {address}. This plan {first}, then deletes the pool. If you only \
+                 renamed the pool, add a [[moved]] block to keep its members."
+            ));
+        }
+    }
+    found
+}
+
+/// Refuses a scale-in whose members cannot be drained now.
+pub fn check(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> Findings {
+    let mut found = Findings::default();
+    let shrinking = ShrinkingPool::new(input, cluster, pool);
+    if let Some(shrinking) = shrinking
+        && let Err(error) = shrinking.departing_members(input)
+    {
+        let refusal = departures::refusal(input, &shrinking, error);
+        let address = input.stack.pool_address(cluster, &pool.name);
+        let (current, wanted) =
+            (count(shrinking.current_replicas as usize, "member"), pool.replicas());
+        let reason = match retired_pools::is_retired(pool) {
+            true => format!(
+                "cannot remove this pool, which the stack no longer declares: {}",
+                refusal.reason
+            ),
+            false => format!("cannot scale in from {current} to {wanted}: {}", refusal.reason),
+        };
+        found.refuse(address, Rule::ScaleIn, RefusalDraft { reason, ..refusal });
+    }
+    found
+}
+
+/// Warns when the plan adds voting members to a cluster whose engine cannot remove voting members again.
+pub fn warn_permanent_members(input: &PlanInput<'_>, changes: &Changes) -> Findings {
+    let mut found = Findings::default();
+    let is_permanent = |pool: &&PoolModel<'_>| {
+        pool.role == Role::Control && !driver(pool.cluster.engine).info().can_remove_voters
+    };
+    for pool in input.model.pools().filter(is_permanent) {
+        let number = |value: &Option<Value>| value.as_ref().and_then(Value::as_u64);
+        let is_scale_out = |field: &FieldChange| {
+            field.path == ".spec.replicas"
+                && field.drifted_by.is_none()
+                && number(&field.after) > number(&field.before)
+        };
+        let change = changes.get(&pool.stateful_set);
+        if change.is_some_and(|it| {
+            it.operation != ChangeOperation::Create && it.fields.iter().any(is_scale_out)
+        }) {
+            let (address, members) = (&pool.address, pool.replicas());
+            let message = format!(
+                "{}s can be added but not removed. After this apply, you cannot set `nodes` in {address} below \
+                     {members}.",
+                pool.title
+            );
+            found.note_for([&pool.stateful_set], message);
+        }
+    }
+    found
+}

@@ -1,0 +1,82 @@
+//! Pending restarts, and the conditions for `tsinfra restart`.
+
+use tsinfra_model::k8s::object::{
+    ANNOTATION_PENDING_RESTART, ANNOTATION_TEMPLATE_REVISION, LABEL_INHERITED, ObjectKey,
+};
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
+use tsinfra_model::wording::summarize_names;
+
+use crate::planner::draft::{PlanDraft, delete_id};
+use crate::planner::facts::objects::differences::{is_in_template, restarts_members};
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+
+/// Reports the members that keep running with an earlier revision of the pod template.
+pub fn note_pending(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
+    let mut found = Findings::default();
+    for cluster in input.desired.clusters.values() {
+        let pods = cluster.pools.iter().flat_map(|pool| {
+            let pods = input.observed.pods_of(&pool.stateful_set);
+            pods.filter(|(_, pod)| {
+                input.desired.is_pending_restart(&pool.stateful_set, pod)
+                    && !input.desired.differs_only_online(&pool.stateful_set, pod)
+            })
+        });
+        let pods = pods.filter(|(key, _)| !draft.steps.contains(&delete_id(key)));
+        let (names, pods): (Vec<&str>, Vec<_>) =
+            pods.map(|(key, pod)| (key.name.as_str(), pod)).unzip();
+        let cause = match pods.iter().any(|pod| pod.label(LABEL_INHERITED).is_some()) {
+            true => "The pods still run the previous owner's pod template",
+            false => "This version of tsinfra has revised the pod template",
+        };
+        if !names.is_empty() {
+            let text = format!(
+                "Pending restart: {}. {cause}, and each member gets the \
+                 new template with its next restart. To roll out the new template now, run `tsinfra restart \
+                 STACK`.",
+                summarize_names(&names)
+            );
+            found.note_for(cluster.pools.iter().map(|pool| &pool.stateful_set), text);
+        }
+    }
+    found
+}
+
+/// Refuses a requested restart if the plan would also apply changes of the stack.
+pub fn refuse_other_changes(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
+    let mut found = Findings::default();
+    if input.stack.requested.command().is_none() {
+        return found;
+    }
+    let changed =
+        draft.changes.iter().filter(|(key, change)| !is_template_revision(input, key, change));
+    let databases =
+        draft.statements.keys().map(|cluster| input.stack.cluster_address(cluster).to_string());
+    let addresses: Vec<String> = changed.map(|(key, _)| key.to_string()).chain(databases).collect();
+    for address in addresses {
+        let reason = "this resource differs from the stack, and `restart` does not apply changes";
+        found.block(
+            address,
+            Rule::Unapplied,
+            reason,
+            "run `tsinfra apply STACK` first, or revert the change",
+        );
+    }
+    found
+}
+
+/// True if a change leaves an object as it is, or only updates its pod template to this tsinfra version's revision.
+pub fn is_template_revision(input: &PlanInput<'_>, key: &ObjectKey, change: &Change) -> bool {
+    let is_revised = |field: &FieldChange| {
+        is_in_template(key, field) && !restarts_members(input, key, field)
+            || [ANNOTATION_TEMPLATE_REVISION, ANNOTATION_PENDING_RESTART]
+                .iter()
+                .any(|it| field.path.contains(it))
+    };
+    match change.operation {
+        ChangeOperation::Keep => true,
+        ChangeOperation::Update => change.fields.iter().all(is_revised),
+        _ => false,
+    }
+}

@@ -1,0 +1,108 @@
+//! Notes and warnings about rolling restarts that are planned, incomplete or deferred.
+
+use db_engine::drivers::driver;
+use db_engine::engine::{Topology, host};
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::wording::count;
+
+use crate::desired::{DesiredCluster, DesiredPool};
+use crate::planner::facts::membership::members;
+use crate::planner::findings::{Changes, Findings};
+use crate::planner::input::PlanInput;
+
+/// Reports the number of ready members for each pool whose rollout is incomplete.
+pub fn note_unready_members(input: &PlanInput<'_>, cluster: &DesiredCluster) -> Findings {
+    let mut found = Findings::default();
+    for pool in cluster.pools.iter().filter(|pool| !members::is_rolled_out(input, pool)) {
+        if let Some(live) = input.observed.objects.get(&pool.stateful_set) {
+            let ready = live.as_set().ready_replicas().unwrap_or(0);
+            let wanted = pool.replicas();
+            found.note_for([&pool.stateful_set], match ready < i64::from(wanted) {
+                true => format!(
+                    "{} has {ready} of {wanted} members ready. Run `tsinfra status STACK` for details.",
+                    pool.stateful_set
+                ),
+                false => format!(
+                    "{} has {wanted} of {wanted} members ready, but not all pods are up to date.",
+                    pool.stateful_set
+                ),
+            });
+        }
+    }
+    found
+}
+
+/// Reports a member whose maximum region count differs from the configured value, although no rollout is pending. A TDengine
+/// dnode keeps the value that it stored in its data directory at its first start (observed on 3.3.7.5).
+pub fn note_ignored_limit(
+    input: &PlanInput<'_>,
+    changes: &Changes,
+    cluster: &str,
+    pool: &DesiredPool,
+) -> Findings {
+    let mut found = Findings::default();
+    let Some(declared) = input.stack.clusters.get(cluster) else { return found };
+    let Some(topology) = input.observed.topology(cluster) else {
+        return found;
+    };
+    let is_pending = changes.contains_key(&pool.stateful_set)
+        || !input.observed.objects.contains_key(&pool.stateful_set)
+        || members::is_rolling(input, pool);
+    let engine = driver(declared.engine);
+    let configured =
+        engine.info().region_limit_setting.zip(members::max_regions(declared, &pool.name));
+    let Some((setting, limit)) = configured.filter(|_| !is_pending && pool.role.stores_data())
+    else {
+        return found;
+    };
+    let describe_mismatch = |address: &String| {
+        let actual =
+            topology.running(address).ok()?.regions_max.filter(|actual| *actual != limit)?;
+        let (name, held) = (host(address), engine.info().terms.shard);
+        Some(format!(
+            "{name} has a limit of {actual} {held}s, although `{setting}` is {limit}. The member keeps the value from \
+             its first start."
+        ))
+    };
+    pool.addresses.iter().find_map(describe_mismatch).into_iter().for_each(|note| found.note(note));
+    found
+}
+
+/// Warns that databases with fewer than three replicas are unavailable while a member restarts.
+pub fn warn_downtime(topology: &Topology, pool: &DesiredPool, restarts: usize) -> Findings {
+    let mut found = Findings::default();
+    let affected = topology.databases.iter().filter(|(_, database)| database.replicas < 3);
+    let affected: Vec<String> = affected.map(|(name, _)| format!("`{name}`")).collect();
+    if restarts > 0 && !affected.is_empty() {
+        found.note(format!(
+            "Warning: downtime. While a {} restarts, its data in {} cannot be read or written, because the remaining \
+             replicas do not form a quorum.",
+            pool.title,
+            affected.join(", ")
+        ));
+    }
+    found
+}
+
+/// Notes that the members that remain after a scale-in get the new pod template only in the next plan.
+pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
+    let mut found = Findings::default();
+    let pods = input.observed.pods_of(&pool.stateful_set).filter(|(_, pod)| !pod.is_terminating());
+    let remaining =
+        pods.filter(|(key, _)| names::ordinal(key).is_some_and(|it| it < pool.replicas()));
+    let old =
+        remaining.filter(|(_, pod)| members::has_old_template(input, pool, pod, false)).count();
+    let restarts_none = |set: &LiveObject| !set.has_rolling_update();
+    if old > 0 && input.observed.objects.get(&pool.stateful_set).is_some_and(restarts_none) {
+        let members = count(old, pool.title);
+        found.note_for(
+            [&pool.stateful_set],
+            format!(
+                "The next plan restarts {members} of `{}` to roll out the latest pod template.",
+                pool.stateful_set.name
+            ),
+        );
+    }
+    found
+}

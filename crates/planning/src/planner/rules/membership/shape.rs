@@ -1,0 +1,240 @@
+//! Refuses changes to a cluster's identity, names, seed node, roles and fixed settings that no plan can perform.
+
+use db_engine::drivers::driver;
+use db_engine::engine::{OutageCause, TopologyMember, host};
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_POOL, ObjectKey};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::{FieldChange, PlanPurpose};
+use tsinfra_model::wording::replica_count;
+
+use crate::desired::{DesiredCluster, labels, members, seed};
+use crate::planner::facts::databases::database;
+use crate::planner::facts::membership::bootstrap;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
+use crate::planner::rules::membership::removals;
+use crate::planner::rules::objects::immutable;
+
+/// Refuses a database that has lost its ID or reports a different ID than the state. A seed node that lost its data can bootstrap
+/// a second cluster in place of the original (safety rule 10).
+pub fn check_identity(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    for cluster in &input.model.clusters {
+        let name = cluster.name;
+        let is_uninitialized =
+            cluster.outage.is_some_and(|why| why.causes.contains(&OutageCause::Uninitialized));
+        // No database responds, so a destroy deletes nothing that belongs to a different one.
+        let is_lost = is_uninitialized
+            && input.purpose != PlanPurpose::Destroy
+            && !bootstrap::seeds_are_stopped(input, name, cluster);
+        if is_lost && let Some(known) = database::stored_id(input, name) {
+            found.block(
+                input.stack.cluster_address(name),
+                Rule::Identity,
+                format!("the members are waiting to be initialized, but the database was already initialized with ID \
+                     {known}"),
+                "if the members have only just started, plan again. Otherwise, they have lost their data, and you must \
+                 restore their volumes, or destroy and re-create the cluster",
+            );
+        }
+    }
+    for (name, entry) in input.observed.inventory.iter().flat_map(|state| &state.clusters) {
+        let Some(seen) = database::reported_id(input.observed, name) else { continue };
+        if database::has_cluster_id_mismatch(input, name) {
+            let seed_pool = input.desired.clusters.get(name).and_then(DesiredCluster::seed_pool);
+            let title = seed_pool.map_or("member", |pool| pool.title);
+            found.block(
+                input.stack.cluster_address(name),
+                Rule::Identity,
+                format!("the database reports cluster ID {seen}, but the stack's state has ID {}", entry.cluster_id),
+                format!(
+                    "do not delete any PVC. A different database is responding, which can happen when the first \
+                     {title} loses its volume and bootstraps a new cluster. If the first {title} lost its volume, \
+                     restore that volume"
+                ),
+            );
+        }
+    }
+    found
+}
+
+/// Refuses name clashes, and a change of `cluster_domain` for existing clusters.
+pub fn check_names(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    for clash in &input.naming.conflicts {
+        found.block(&clash.address, Rule::Moved, &clash.reason, &clash.help);
+    }
+    let Some(domain) = &input.naming.domain else { return found };
+    let exists = |cluster: &&ClusterModel<'_>| cluster.pools.iter().any(|pool| pool.live.is_some());
+    for cluster in input.model.clusters.iter().filter(exists) {
+        let reason = format!(
+            "the members' hostnames end in `{domain}` and cannot change after their first start"
+        );
+        let help = format!("revert `cluster_domain` to `{domain}`");
+        found.block(&cluster.address, Rule::Immutable, reason, help);
+    }
+    found
+}
+
+/// Checks each cluster's seed node, pool roles and scale-out mode. Refuses to remove members without a drain (safety rule 2).
+pub fn check(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    for cluster in &input.model.clusters {
+        found.merge(refuse_seed_change(input, cluster));
+        check_seed_pool(input, &mut found, cluster);
+        let service = ObjectKey::namespaced(Kind::Service, &input.stack.namespace, cluster.name);
+        let is_relevant = input.observed.objects.contains_key(&service)
+            || cluster.pools.iter().all(|pool| pool.live.is_none());
+        if is_relevant && !cluster.pools.iter().any(|pool| pool.role.serves_clients()) {
+            found.note_for(cluster.sets(), format!(
+                "{} has no client Service, because none of its pools serves clients. To serve clients, add a pool with \
+                 role `mixed` or `compute`.",
+                cluster.address
+            ));
+        }
+        for pool in cluster.pools_by_name() {
+            check_scale_out(&mut found, pool);
+            check_role_change(&mut found, pool);
+        }
+    }
+    for (key, live) in database::live_sets(input) {
+        let is_own = |pool: &&PoolModel<'_>| live.label(LABEL_CLUSTER) == Some(&pool.cluster.name);
+        if let Some(pool) = input.model.pool(key).filter(is_own) {
+            found.merge(removals::check(input, &pool.cluster.name, pool));
+        }
+    }
+    found
+}
+
+/// Refuses a `scale_out` mode that the engine lacks. If only the running edition lacks the mode, refuses only to add members.
+fn check_scale_out(found: &mut Findings, pool: &PoolModel<'_>) {
+    let (cluster, address) = (pool.cluster, &pool.address);
+    let engine = driver(cluster.engine);
+    let Err(unsupported) =
+        engine.check_scale_out(pool.declared.scale_out, &cluster.settings, pool.topology)
+    else {
+        return;
+    };
+    if engine.check_scale_out(pool.declared.scale_out, &cluster.settings, None).is_err()
+        || pool.live_replicas() < i64::from(pool.replicas())
+    {
+        found.block(address, Rule::ScaleOut, unsupported.reason, unsupported.help);
+    } else {
+        found.note_for([&pool.stateful_set], format!(
+            "`scale_out` in {address} moves no data to new members: {}. Before you add another member, {}.",
+            unsupported.reason, unsupported.help
+        ));
+    }
+}
+
+/// Refuses to give a non-storing role to members that hold data, because no disruption budget would protect that data. If the
+/// members already have the role, the data is moved off them instead.
+fn check_role_change(found: &mut Findings, pool: &PoolModel<'_>) {
+    let holds = |(address, member): &(&String, &TopologyMember)| {
+        member.regions > 0 && pool.addresses.contains(*address)
+    };
+    let domain = pool.live.and_then(|live| live.as_set().template().metadata().label(LABEL_DOMAIN));
+    let has_role = domain == Some(labels::quorum_domain(pool.role));
+    let engine = driver(pool.cluster.engine);
+    if engine.info().drains_compute_members || has_role && engine.info().can_move_groups {
+        return;
+    }
+    let holder = pool.topology.and_then(|it| it.members.iter().find(holds));
+    if let Some((address, member)) = holder.filter(|_| !pool.role.stores_data()) {
+        let held = replica_count(member.regions, engine.info().terms);
+        found.block(
+            &pool.address,
+            Rule::Role,
+            format!("{} holds {held}, but members with role `{}` do not store data", host(address), pool.role),
+            "revert the pool's role, and declare a separate pool with the new role. When you then remove the old pool \
+             from the stack, its data moves to the remaining members",
+        );
+    }
+}
+
+/// Refuses to change the seed node, because the new seed would start empty and bootstrap a second cluster (safety rule 10).
+pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let Some(variable) = cluster.engine.info().fixed_seed_variable else { return found };
+    let wanted = members::spec(input.stack, cluster.declared).seed_host;
+    let named = database::live_sets_of(input, cluster.name);
+    let mut seeds = named.filter_map(|(_, live)| seed::seed_address(&live.value, variable));
+    let Some(first) = seeds.find(|first| *first != wanted) else { return found };
+    let (was, would_be) = (host(first), host(&wanted));
+    found.block(
+        &cluster.address,
+        Rule::Founder,
+        format!(
+            "this plan would change the seed node from {was} to {would_be}, which would start empty and bootstrap a \
+             second cluster"
+        ),
+        format!(
+            "keep the pool of {was} unchanged, and do not add a `control` pool to a cluster that has a `mixed` pool. \
+             If you only renamed the pool, add a [[moved]] block"
+        ));
+    found
+}
+
+/// Refuses to replace the seed pool with a different pool, whose members would never join the existing cluster.
+fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
+    let pool = cluster.pools.iter().find(|pool| pool.is_seed);
+    let Some(pool) = pool.filter(|_| cluster.engine.info().joins_through_seed_pool) else { return };
+    let old = undeclared_sets(input, cluster).find_map(|live| live.label(LABEL_POOL));
+    if let Some(old) = old.filter(|_| pool.live.is_none()) {
+        let [old, new] = [old, &pool.name].map(|it| input.stack.pool_address(cluster.name, it));
+        found.block(
+            &new,
+            Rule::Founder,
+            format!("the {}s of this pool would try to join only each other, not the members of {old}", pool.title),
+            format!("keep the pool under its old name. If you only renamed the pool, add a [[moved]] block from {old} \
+                 to {new}"),
+        );
+    }
+}
+
+pub fn undeclared_sets<'a>(
+    input: &PlanInput<'a>,
+    cluster: &'a ClusterModel<'a>,
+) -> impl Iterator<Item = &'a LiveObject> {
+    let live = database::live_sets_of(input, cluster.name);
+    live.filter(|(key, _)| cluster.sets().all(|set| set != *key)).map(|(_, live)| live)
+}
+
+/// Refuses to change settings that the engine fixes at a cluster's first start.
+pub fn refuse_fixed_settings(
+    input: &PlanInput<'_>,
+
+    key: &ObjectKey,
+    live: &LiveObject,
+    fields: &[FieldChange],
+) -> Findings {
+    let mut found = Findings::default();
+    let cluster = live.label(LABEL_CLUSTER).and_then(|name| input.stack.clusters.get(name));
+    let (Kind::StatefulSet, Some(cluster)) = (key.kind, cluster) else { return found };
+    // Adding or removing a volume also changes derived settings. Another rule refuses the volume change.
+    let changes_volumes =
+        fields.iter().any(|field| immutable::is_claim_template_field(key.kind, &field.path));
+    let is_explicit = |setting: &str| {
+        let pools = cluster.pools.values().flat_map(|pool| pool.settings.keys());
+        cluster.settings.keys().chain(pools).any(|name| name == setting)
+    };
+
+    for (setting, reason) in driver(cluster.engine).info().fixed_settings {
+        if changes_volumes && !is_explicit(setting) {
+            continue;
+        }
+        let needle = format!(".env[name={}]", driver(cluster.engine).setting_variable(setting));
+        if fields.iter().any(|field| field.path.contains(&needle) && field.drifted_by.is_none()) {
+            found.block(
+                input.stack.cluster_address(&cluster.name),
+                Rule::Immutable,
+                format!("`{setting}` cannot change after the cluster's first start: {reason}"),
+                "revert the setting, or declare a new cluster and migrate the data",
+            );
+        }
+    }
+    found
+}

@@ -1,0 +1,192 @@
+//! Checks that the nodes and the volumes allow what `spread` demands.
+
+use std::collections::BTreeSet;
+
+use db_engine::drivers::driver;
+use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
+use tsinfra_model::k8s::views::StorageClassView;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::stack::Spread;
+use tsinfra_model::wording::{count, summarize_names};
+
+use crate::desired::spread::constraints::{ZoneShares, is_applied, selected_zone};
+use crate::desired::spread::layout::{PoolLayout, domain};
+use crate::desired::spread::report;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::model::pool::PoolModel;
+use crate::planner::refusal::RefusalDraft;
+
+/// Refuses to add `spread`, or new members, to a pool that cannot be spread. An unchanged pool is never refused, so that an outage
+/// does not block other changes.
+pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let Some(spread) = pool.cluster.spread else { return found };
+    let (set, key) = (&pool.stateful_set, format!("`spread = \"{}\"`", spread.as_str()));
+    let layout = PoolLayout::new(input.observed, &pool.cluster.name, set, pool.manifest);
+    let is_added = pool.live.is_some() && !is_applied(input.observed, set, spread);
+    let mut later = layout.members.iter().skip(usize::try_from(pool.live_replicas()).unwrap_or(0));
+    let grows = later.any(|member| member.is_new());
+    let refusal = match spread {
+        _ if !is_added && !grows => None,
+        _ if layout.nodes().next().is_none() => Some(RefusalDraft::new(
+            format!("{key} cannot be checked, because tsinfra found no Kubernetes nodes"),
+            "grant the permission to list nodes (see `tsinfra rbac STACK`), or remove `spread`",
+        )),
+        Spread::Node => too_few_nodes(&layout),
+        Spread::Zone => too_few_zones(&layout)
+            .or_else(|| uneven_volumes(&layout).filter(|_| is_added))
+            .or_else(|| unavailable_zone(&layout).filter(|_| grows)),
+    };
+    if let Some(refusal) = refusal {
+        found.refuse(&pool.address, Rule::Spread, refusal);
+        return found;
+    }
+    if spread != Spread::Zone {
+        return found;
+    }
+    let is_changed = grows || pool.live_replicas() != i64::from(pool.replicas());
+    if let Some(uneven) = is_changed.then(|| uneven_volumes(&layout)).flatten() {
+        let text = format!("Warning: after this apply, {}: {}.", pool.address, uneven.reason);
+        found.note_for([set], format!("{text} To even out the zones, migrate to a new pool."));
+    }
+    if grows && binds_immediately(input, pool) {
+        found.note_for([set], format!(
+            "The StorageClass of {} binds volumes immediately. If its volumes are zonal, the CSI driver ignores {key} \
+             and members can stay Pending. Use a StorageClass with `WaitForFirstConsumer`.",
+            pool.address
+        ));
+    }
+    if is_added
+        && pool.role.stores_data()
+        && driver(pool.cluster.engine).info().zone_argument.is_some()
+    {
+        found.note_for([set], format!(
+            "With {key}, the locality of each member becomes `zone=ZONE`. Zone configurations that name the default \
+             locality, such as `+region=NODE1`, no longer match any member."
+        ));
+    }
+    found
+}
+
+/// Reports members that share a node or a zone.
+pub fn warn_crowded(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    let warnings = report::warnings(input.stack, input.desired, input.observed).into_iter();
+    // If the pool changes, its members may move anyway.
+    let is_unchanged = |set: &ObjectKey| {
+        let both = input.desired.objects.get(set).zip(input.observed.objects.get(set));
+        both.is_some_and(|(wanted, live)| wanted.changed_fields(live).is_empty())
+    };
+    if input.stack.requested.command().is_none() {
+        for warning in warnings.filter(|it| it.is_for_plans && is_unchanged(it.set)) {
+            found.note_for([warning.set], warning.text);
+        }
+    }
+    found
+}
+
+fn too_few_nodes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
+    let in_use = layout.members.iter().filter_map(|member| member.node);
+    let in_use = in_use.filter(|it| layout.mismatch(it).is_none_or(|why| why.is_temporary()));
+    let nodes = layout.open_nodes().iter().copied().chain(in_use);
+    let nodes: BTreeSet<&str> = nodes.filter_map(|node| domain(node, Spread::Node)).collect();
+    let members = layout.members.len();
+    if nodes.len() < members {
+        return Some(RefusalDraft::new(
+            format!(
+                "`spread = \"node\"` requires a Kubernetes node for each of the pool's {}, but the pods can run on {}",
+                count(members, "member"),
+                count(nodes.len(), "node")
+            ),
+            "add or uncordon nodes first, lower `nodes`, or remove `spread`",
+        ));
+    }
+    let mut taken = BTreeSet::new();
+    let mut tied = layout.members.iter().filter_map(|it| Some((&it.key.name, it.volume_node()?)));
+    let (name, node) = tied.find(|(_, node)| !taken.insert(*node))?;
+    Some(RefusalDraft::new(
+        format!(
+            "`spread = \"node\"` would leave {name} Pending, because another member of the pool also has its volume on \
+             node {node}"
+        ),
+        MIGRATE,
+    ))
+}
+
+const MIGRATE: &str = "volumes cannot move. Migrate to a new pool in the same apply that sets `spread`, or remove `spread`";
+
+fn too_few_zones(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
+    let zones: Vec<&str> = ZoneShares::new(layout).nodes.into_keys().collect();
+    let needs_one = layout.members.len() == 1 || selected_zone(layout.template).is_some();
+    let found = match zones.as_slice() {
+        [] => format!("no node that accepts the pool's pods has the label {LABEL_ZONE}"),
+        [zone] if !needs_one => {
+            format!("all nodes with a zone that accept the pool's pods are in {zone}")
+        }
+        _ => return None,
+    };
+    Some(RefusalDraft::new(
+        format!("`spread = \"zone\"` requires nodes in several zones, but {found}"),
+        format!(
+            "label the nodes with `kubectl label node NODE {LABEL_ZONE}=ZONE`, add nodes in other zones, or remove \
+             `spread`"
+        ),
+    ))
+}
+
+fn uneven_volumes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
+    let zones = ZoneShares::new(layout);
+    if zones.can_be_even() || zones.nodes.is_empty() {
+        return None;
+    }
+    let mut members = layout.members.iter();
+    if let Some(member) = members.find(|member| layout.volume_zone(member) == Some("")) {
+        return Some(RefusalDraft::new(
+            format!(
+                "the volume of {} is on a node without the label {LABEL_ZONE}",
+                member.key.name
+            ),
+            format!(
+                "label the node with `kubectl label node NODE {LABEL_ZONE}=ZONE`, or remove `spread`"
+            ),
+        ));
+    }
+    let tied = zones.nodes.keys().map(|it| format!("{} in {it}", zones.tied.get(it).unwrap_or(&0)));
+    let tied: Vec<String> = tied.collect();
+    Some(RefusalDraft::new(
+        format!(
+            "the members cannot be spread evenly across zones, because their volumes keep {}",
+            summarize_names(&tied.iter().map(String::as_str).collect::<Vec<_>>())
+        ),
+        MIGRATE,
+    ))
+}
+
+/// Refuses new members while a zone that needs one of them is down. The scheduler would create their volumes in other zones.
+fn unavailable_zone(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
+    let zones = ZoneShares::new(layout);
+    let open = layout.open_nodes().iter().filter_map(|node| domain(node, Spread::Zone));
+    let open: BTreeSet<&str> = open.collect();
+    let (share, larger) = zones.share();
+    let tied = |zone: &str| zones.tied.get(zone).copied().unwrap_or(0);
+    let closed: Vec<&str> = zones.nodes.keys().copied().filter(|it| !open.contains(it)).collect();
+    let can_be_larger = open.len() + closed.iter().filter(|zone| tied(zone) > share).count();
+    let needed = closed.iter().find(|it| tied(it) < share + usize::from(can_be_larger < larger))?;
+    Some(RefusalDraft::new(
+        format!(
+            "all eligible nodes in zone {needed} are down or cordoned, so the new members would get their volumes in \
+             other zones"
+        ),
+        "recover or uncordon a node in that zone first. If the zone will not return, delete its Node objects",
+    ))
+}
+
+fn binds_immediately(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
+    pool.tiers.iter().filter_map(|tier| input.stack.storage.get(tier)).any(|tier| {
+        let key = ObjectKey::cluster_scoped(Kind::StorageClass, input.stack.storage_class(tier));
+        let desired = input.desired.objects.get(&key).map(|it| StorageClassView(&it.manifest));
+        let class = desired.or_else(|| input.observed.objects.get(&key).map(|it| it.as_class()));
+        class.is_some_and(|class| class.binding_mode() == Some("Immediate"))
+    })
+}

@@ -1,0 +1,90 @@
+//! Refusals for `adopt` and `forget`.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::FieldChange;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::world::Preview;
+
+use crate::planner::facts::objects::{ownership, recreation};
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::rules::objects::changes::describe_owner;
+use crate::planner::rules::objects::immutable;
+
+pub fn refuse_unadoptable(
+    input: &PlanInput<'_>,
+
+    (key, live): (&ObjectKey, &LiveObject),
+    fields: &[FieldChange],
+) -> Findings {
+    let mut found = Findings::default();
+    if live.is_terminating() {
+        found.block(
+            key,
+            Rule::Leaving,
+            "the object is being deleted",
+            "wait for the deletion to finish, then apply",
+        );
+    }
+    let (stack, namespace) = (&input.stack.name, &input.stack.namespace);
+    match live.label(LABEL_STACK) {
+        Some(owner) if !live.has_stack_labels(stack, namespace, key) => {
+            let reason = describe_owner(owner, stack);
+            found.block(
+                key,
+                Rule::Foreign,
+                reason,
+                "first remove the object from the stack that manages it, with `tsinfra forget`",
+            );
+        }
+        _ => {}
+    }
+    let (all_fields, other_fields) = (fields, recreation::without_recreated(fields));
+    // Changes that require re-creating the StatefulSet are left to the next plan.
+    let needs_recreation = recreation::is_required(key, fields);
+    let immutable_changes =
+        immutable::reasons(key.kind, if needs_recreation { &other_fields } else { all_fields });
+    for (reason, fixed) in &immutable_changes {
+        found.block(
+            key,
+            Rule::Immutable,
+            format!("the object cannot be updated to match the stack: {reason} ({})", fixed.paths.join(", ")),
+            "select only objects that can be adopted, or change the stack to match the existing object",
+        );
+    }
+    let previewed = input.previews.get(key).map(|previewed| &previewed.result);
+    if let (Some(Preview::Rejected(why)), true) = (previewed, immutable_changes.is_empty()) {
+        let reason = format!("Kubernetes would reject the changes that the stack requires: {why}");
+        found.block(
+            key,
+            Rule::Refused,
+            reason,
+            "select only objects that can be adopted, or correct the stack",
+        );
+    }
+    found
+}
+
+/// Refuses to forget only some pools of a cluster, because a database must have a single owner.
+pub fn refuse_partial_forget(input: &PlanInput<'_>, forgotten: &BTreeSet<&ObjectKey>) -> Findings {
+    let mut found = Findings::default();
+    let (mut released, mut kept): (BTreeSet<&str>, BTreeSet<&str>) = Default::default();
+    for (key, live) in ownership::releasable(input).filter(|(key, _)| key.kind == Kind::StatefulSet)
+    {
+        let side = if forgotten.contains(key) { &mut released } else { &mut kept };
+        side.extend(live.label(LABEL_CLUSTER));
+    }
+    for name in released.intersection(&kept) {
+        let address = input.stack.cluster_address(name);
+        found.block(
+            &address,
+            Rule::PartOfACluster,
+            "cannot forget only some pools of a cluster, because one database would then have two owners",
+            format!("remove the whole cluster from the stack, then forget {address}"),
+        );
+    }
+    found
+}

@@ -1,0 +1,274 @@
+//! Compares each desired object with the live object, and returns a change or a refusal.
+
+use tsinfra_model::k8s::fields::walk::walk;
+use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::{
+    Change, ChangeOperation, DEFAULT_CREATE_REASON, FieldChange, FieldConflict,
+};
+use tsinfra_model::world::Preview;
+
+use crate::desired::DesiredObject;
+use crate::planner::facts::membership::members::online_settings;
+use crate::planner::facts::membership::{dead_member, orphans};
+use crate::planner::facts::objects::differences::{
+    is_in_template, restarts_members, {self},
+};
+use crate::planner::facts::objects::{field_managers, ownership, recreation};
+use crate::planner::facts::storage::expansion::{
+    SizeChange, {self},
+};
+use crate::planner::facts::storage::renamed_tiers;
+use crate::planner::findings::{Changes, Findings};
+use crate::planner::input::PlanInput;
+use crate::planner::refusal::RefusalDraft;
+use crate::planner::rules::membership::{quorum, shape};
+use crate::planner::rules::objects::immutable::FIX_BOOTSTRAP_POOL;
+use crate::planner::rules::objects::{immutable, reasons, refused};
+use crate::planner::rules::storage::claim_expansion;
+
+/// Returns a planned change for each new or modified object, and a refusal for each change that is not possible.
+pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
+    let (mut changes, mut found) = (Changes::new(), Findings::default());
+    let namespace = ObjectKey::cluster_scoped(Kind::Namespace, &input.stack.namespace);
+    if input.observed.objects.get(&namespace).is_some_and(LiveObject::is_terminating) {
+        let help = "wait for the deletion to finish or use a different namespace, then plan again";
+        found.block(
+            namespace,
+            Rule::Leaving,
+            "the namespace and everything in it are being deleted",
+            help,
+        );
+        return (changes, found);
+    }
+    for (key, object) in &input.desired.objects {
+        match input.observed.objects.get(key) {
+            None => drop(changes.insert(key.clone(), creation(input, &mut found, key, object))),
+            Some(_) if key.kind == Kind::Namespace => {}
+            Some(live) if live.is_terminating() => found.block(
+                key,
+                Rule::Leaving,
+                "the object is being deleted",
+                "wait for the deletion to finish, then plan again",
+            ),
+            Some(live) if !ownership::can_modify(input.stack, input.observed, key, live) => {
+                refuse_foreign(input, &mut found, key, live);
+            }
+            Some(live) if object.changed_fields(live).is_empty() => {}
+            Some(live) => changes
+                .extend(update(input, &mut found, key, object, live).map(|it| (key.clone(), it))),
+        }
+    }
+    (changes, found)
+}
+
+/// Describes the owner of an object that has a stack label but does not belong to this stack.
+pub fn describe_owner(owner: &str, stack: &str) -> String {
+    if owner == stack {
+        return "the object belongs to a stack with the same name in another namespace, or its stack no longer manages \
+             it"
+            .to_owned();
+    }
+    format!("the object belongs to stack `{owner}`")
+}
+
+fn refuse_foreign(input: &PlanInput<'_>, found: &mut Findings, key: &ObjectKey, live: &LiveObject) {
+    let (reason, help) = match live.label(LABEL_STACK) {
+        Some(owner) if owner == input.stack.name => (
+            self::describe_owner(owner, owner),
+            "if the object belongs to this stack, revert `namespace`. Otherwise, rename the stack, cluster, pool or \
+             tier",
+        ),
+        Some(owner) => (
+            self::describe_owner(owner, &input.stack.name),
+            "rename the stack, cluster, pool or tier, or delete that object if it is no longer needed",
+        ),
+        None => (
+            "the object already exists and is not managed by this stack".to_owned(),
+            "run `tsinfra adopt STACK` to check whether this stack can adopt the object. Otherwise, rename the \
+             cluster, pool or tier that needs the object's name, or delete that object",
+        ),
+    };
+    found.block(key, Rule::Foreign, reason, help);
+}
+
+fn creation(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    key: &ObjectKey,
+    object: &DesiredObject,
+) -> Change {
+    let mut fields = Vec::new();
+    walk(&object.manifest, None, &mut |field| {
+        fields.push(FieldChange {
+            path: field.name.to_owned(),
+            before: None,
+            after: Some(field.value.clone()),
+            drifted_by: None,
+        });
+    });
+    let because = match orphans::for_stateful_set(input, key).is_empty() {
+        true => DEFAULT_CREATE_REASON,
+        false => REASON_MISSING,
+    };
+    match input.previews.get(key).map(|previewed| &previewed.result) {
+        Some(Preview::Rejected(why) | Preview::Stale(why)) => {
+            found.merge(refused::refuse(input, key, why))
+        }
+        Some(Preview::Unchecked(why)) => {
+            found.note(format!("Kubernetes could not validate the new objects in advance: {why}."));
+        }
+        Some(Preview::Stored(_) | Preview::Conflict(_)) | None => {}
+    }
+    Change {
+        operation: ChangeOperation::Create,
+        reason: because.to_owned(),
+        summary: object.summary.clone(),
+        fields,
+    }
+}
+
+fn update(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    key: &ObjectKey,
+    object: &DesiredObject,
+    live: &LiveObject,
+) -> Option<Change> {
+    let previewed = input.previews.get(key);
+    let none = Vec::new();
+    let conflicts = previewed.map_or(&none, |previewed| &previewed.conflicts);
+    let fields = differences::changed_fields(object, live, previewed);
+    if fields.is_empty() || defer_during_replacement(input, found, key, &fields) {
+        return None;
+    }
+    let is_refused = refuse_immutable(input, found, key, &recreation::without_recreated(&fields))
+        | refuse_shrink(input, found, key, expansion::size_change(key, &fields))
+        | found.merge_refused(shape::refuse_fixed_settings(input, key, live, &fields))
+        | found.merge_refused(quorum::refuse_unsafe_restart(input, key, live, &fields));
+    match previewed.map(|previewed| &previewed.result) {
+        Some(Preview::Rejected(why)) if !is_refused => {
+            found.merge(refused::refuse(input, key, why))
+        }
+        Some(Preview::Unchecked(why)) => {
+            found.note(format!("Kubernetes could not validate the changes in advance: {why}."));
+        }
+        _ => {}
+    }
+    check_conflicts(input, found, key, conflicts);
+    // The stack is not the cause of a template change that restarts nothing.
+    let is_revision = |field: &&FieldChange| {
+        is_in_template(key, field)
+            && !restarts_members(input, key, field)
+            && !online_settings::is_field(input, key, field)
+    };
+    let requested: Vec<FieldChange> =
+        fields.iter().filter(|field| !is_revision(field)).cloned().collect();
+    Some(Change {
+        operation: if recreation::is_required(key, &fields) {
+            ChangeOperation::Replace
+        } else {
+            ChangeOperation::Update
+        },
+        reason: reasons::update_reason(input.stack, key, live, &requested),
+        summary: object.summary.clone(),
+        fields,
+    })
+}
+
+fn refuse_immutable(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    key: &ObjectKey,
+    fields: &[FieldChange],
+) -> bool {
+    // `rules::objects::renamed` reports a tier that was only renamed.
+    let is_renamed = renamed_tiers::differs_only_by_rename(input, key);
+    let is_reported =
+        |path: &&str| is_renamed && immutable::is_claim_template_field(key.kind, path);
+    let fixed_fields = immutable::reasons(key.kind, fields);
+    let is_seed_pool = input.desired.is_seed_pool(key);
+    for (reason, fixed) in
+        fixed_fields.iter().filter(|(_, fixed)| !fixed.paths.iter().all(is_reported))
+    {
+        let reason = format!("{reason} ({})", fixed.paths.join(", "));
+        let help = if is_seed_pool { FIX_BOOTSTRAP_POOL } else { fixed.help };
+        found.block(key, Rule::Immutable, reason, help);
+    }
+    !fixed_fields.is_empty()
+}
+
+fn check_conflicts(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    key: &ObjectKey,
+    conflicts: &[(String, String)],
+) {
+    let consented = input.consents.contains(&key.to_string());
+    let taken = field_managers::can_take_over(conflicts, consented);
+    for (manager, field) in conflicts {
+        found.conflicts.insert(FieldConflict {
+            object: key.clone(),
+            field: field.clone(),
+            manager: manager.clone(),
+            is_forced: taken,
+        });
+        if !taken && !field_managers::is_interactive(manager) {
+            let refusal = RefusalDraft::new(
+                format!("field manager `{manager}` has set {field} and may set it again"),
+                format!(
+                    "stop `{manager}` from setting the field, or overwrite the field with --consent {key}"
+                ),
+            );
+            found.refuse(key, Rule::Conflict, refusal.with_consents([key]));
+        }
+    }
+}
+
+/// Refuses to shrink a StatefulSet's storage. Returns whether it refused.
+fn refuse_shrink(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    key: &ObjectKey,
+    size_change: SizeChange,
+) -> bool {
+    if size_change == SizeChange::Decrease {
+        found.block(
+            key,
+            Rule::Growth,
+            "cannot reduce the storage size, because a volume that holds data cannot shrink",
+            format!("revert `size`, or {}", claim_expansion::resize_fix(input, key)),
+        );
+    }
+    size_change == SizeChange::Decrease
+}
+
+/// While a member is being replaced, defers a StatefulSet change that restarts members or re-creates the StatefulSet, and returns
+/// true. A change of the replica count is never deferred, because the replacement may need the new members.
+fn defer_during_replacement(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    key: &ObjectKey,
+    fields: &[FieldChange],
+) -> bool {
+    let is_disruptive = fields.iter().any(|field| restarts_members(input, key, field))
+        || recreation::is_required(key, fields)
+            && expansion::size_change(key, fields) == SizeChange::Unchanged;
+    let changes_replicas = fields.iter().any(|field| field.path == ".spec.replicas");
+    let cluster = input.desired.pool_of(key).map(|(name, ..)| name);
+    let (true, false, Some(cluster)) = (is_disruptive, changes_replicas, cluster) else {
+        return false;
+    };
+    let replaced = dead_member::member_being_replaced(input, cluster);
+    if let Some(pod) = &replaced {
+        found.note(format!(
+            "Changes to {key} are deferred to the next plan, because {} is down.",
+            pod.name
+        ));
+    }
+    replaced.is_some()
+}
+
+/// The plan's reason for creating a StatefulSet for orphaned pods.
+const REASON_MISSING: &str = "it does not exist, and its orphaned pods need a StatefulSet";

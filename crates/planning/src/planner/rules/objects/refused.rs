@@ -1,0 +1,99 @@
+//! Turns a dry-run rejection from the API server into a refusal with a fix.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use tsinfra_model::k8s::fields;
+use tsinfra_model::k8s::object::{FIELD_MANAGER, Kind, LABEL_CLUSTER, ObjectKey};
+use tsinfra_model::k8s::views::ServiceView;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::rule::Rule;
+
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+
+pub fn refuse(input: &PlanInput<'_>, key: &ObjectKey, why: &str) -> Findings {
+    let mut found = Findings::default();
+    let live = input.observed.objects.get(key);
+    let declared = input.desired.objects.get(key);
+    let declared = declared.map(|object| fields::names(&object.manifest)).unwrap_or_default();
+    let help = match live.and_then(|live| foreign_field(live, &declared, why)) {
+        Some((manager, field)) => remove_field_help(key, manager, field),
+        None if why.contains(ALLOCATED) => port_conflict_help(input, key),
+        None if key.kind == Kind::PodMonitor && why.contains(tsinfra_model::world::NOT_SERVED) => {
+            "install Prometheus Operator, or set `metrics.discovery` to `annotations`".to_owned()
+        }
+        None if why.contains(OUT_OF_RANGE) => {
+            "set `port` in `expose` to a port in that range, or omit it so that Kubernetes assigns a port".to_owned()
+        }
+        None if key.kind.is_namespaced() => "correct the stack".to_owned(),
+        // A cluster-scoped object without the stack's label is not observed, so it may already exist.
+        None => {
+            "correct the stack. If the object already exists, try `tsinfra adopt STACK`".to_owned()
+        }
+    };
+    found.block(key, Rule::Refused, format!("Kubernetes would reject the object: {why}"), help);
+    found
+}
+
+/// The API server's message for a node port that another Service uses.
+const ALLOCATED: &str = "provided port is already allocated";
+
+/// The API server's message for a node port outside its `--service-node-port-range`.
+const OUT_OF_RANGE: &str = "provided port is not in the valid range";
+
+/// The fix for a node port conflict. Names the cluster that uses the port, if known.
+fn port_conflict_help(input: &PlanInput<'_>, key: &ObjectKey) -> String {
+    let port = |service: &Value| ServiceView(service).node_port();
+    let wanted = input.desired.objects.get(key).and_then(|wanted| port(&wanted.manifest));
+    let mut services = input.observed.of_kind(Kind::Service);
+    let holder = services.find(|(other, live)| {
+        *other != key && live.as_service().ports().any(|it| it.node_port() == wanted)
+    });
+    let cluster = holder.and_then(|(_, live)| live.label(LABEL_CLUSTER));
+    match cluster.map(|cluster| input.stack.cluster_address(cluster)) {
+        Some(cluster) => format!(
+            "{cluster} already uses that port. Release the port in a separate apply first, or choose a different \
+             `port` in `expose`"
+        ),
+        None => {
+            "choose a different `port` in `expose`, or omit it so that Kubernetes assigns a port"
+                .to_owned()
+        }
+    }
+}
+
+/// The manager and path of the field that the API error `why` names, if another manager set it and the stack does not.
+fn foreign_field<'a>(
+    live: &'a LiveObject,
+    declared: &BTreeSet<String>,
+    why: &str,
+) -> Option<(&'a str, &'a str)> {
+    let others = live.managers.iter().filter(|(manager, _)| *manager != FIELD_MANAGER);
+    let mut fields =
+        others.flat_map(|(manager, fields)| fields.iter().map(move |it| (manager, it)));
+    // Kubernetes capitalizes some field names (`spec.LoadBalancerSourceRanges`).
+    let why = why.to_ascii_lowercase();
+    let is_named = |field: &str| {
+        let field = format!("{}:", field.trim_start_matches('.').to_ascii_lowercase());
+        why.split_whitespace().any(|word| word == field)
+    };
+    let found = fields.find(|(_, field)| !declared.contains(*field) && is_named(field));
+    found.map(|(manager, field)| (manager.as_str(), field.as_str()))
+}
+
+fn remove_field_help(key: &ObjectKey, manager: &str, field: &str) -> String {
+    if field.contains('[') {
+        return format!(
+            "{field} was set by `{manager}`, not by the stack. Remove the field from {key}"
+        );
+    }
+    let pointer = field.replace('.', "/");
+    let namespace_flag = key.namespace.as_ref().map(|it| format!(" -n {it}")).unwrap_or_default();
+    let kind = key.kind.as_str().to_ascii_lowercase();
+    format!(
+        "{field} was set by `{manager}`, not by the stack. Remove the field with `kubectl{namespace_flag} patch {kind} {} \
+         --type=json -p '[{{\"op\": \"remove\", \"path\": \"{pointer}\"}}]'`",
+        key.name
+    )
+}

@@ -1,0 +1,183 @@
+//! Checks that a foreign cluster is the one that the stack describes, and that its previous owner can be disarmed.
+
+mod layout;
+
+use std::collections::BTreeSet;
+
+use db_engine::drivers::driver;
+pub use layout::dry_run_key;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::foreign::owners::{
+    PreviousOwner, {self},
+};
+use tsinfra_model::observed::{DatabaseView, foreign};
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::stack::{Cluster, Pool};
+
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::refusal::RefusalDraft;
+
+const IMPORT_AGAIN: &str = "run `tsinfra import` again, and apply the stack before you change it";
+
+/// Checks a cluster before its takeover starts or continues.
+pub fn check(input: &PlanInput<'_>, cluster: &Cluster, has_begun: bool) -> Findings {
+    let mut found = check_owners(input, cluster);
+    let PlanInput { stack, observed, .. } = *input;
+    let is_own = |pool: &&Pool| {
+        let key = stack.stateful_set(&cluster.name, &pool.name);
+        observed.objects.get(&key).is_some_and(|it| {
+            !foreign::is_foreign_set(&stack.name, it)
+                && it.has_stack_labels(&stack.name, &stack.namespace, &key)
+        })
+    };
+    for pool in cluster.pools.values().filter(|it| !is_own(it)) {
+        found.merge(check_database(input, cluster));
+        found.merge(layout::check(input, cluster, pool, has_begun));
+    }
+    found
+}
+
+fn check_owners(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
+    let mut found = Findings::default();
+    let mut previous = BTreeSet::new();
+    for (key, live) in foreign::objects(input.stack, input.observed, cluster) {
+        previous.extend(PreviousOwner::of(live));
+        // A PVC inherits the labels of its template, but no tool manages it.
+        if let Some(tool) = owners::continuous_delivery(key, live)
+            .filter(|_| key.kind != Kind::PersistentVolumeClaim)
+        {
+            found.block(key, Rule::Import, tool.reason, tool.help);
+        }
+    }
+    if previous.is_empty() {
+        found.note("Warning: `kubectl delete -f` with the old manifests still causes downtime. Remove them from your deployment scripts.".to_owned());
+    }
+    let address = input.stack.cluster_address(&cluster.name);
+    for owner in previous {
+        let reason = match &owner {
+            PreviousOwner::Helm { release, .. } => format!(
+                "Helm release `{release}` manages the cluster. The takeover hides the whole release from Helm, which can then \
+                 neither upgrade nor uninstall any of its objects"
+            ),
+            PreviousOwner::Operator { kind, name } => {
+                let words = driver(cluster.engine).info().image_words;
+                if let Some(ObjectKey { namespace, name: pod, .. }) =
+                    owners::running_operator(input.observed, words, kind)
+                {
+                    let help = format!(
+                        "scale the Deployment of pod {pod} in namespace {} to 0 replicas. Do not delete {kind} `{name}` yet",
+                        namespace.as_deref().unwrap_or_default()
+                    );
+                    found.block(&address, Rule::Import, format!("an operator is running, and manages the cluster through {kind} `{name}`"), help);
+                    continue;
+                }
+                format!(
+                    "{kind} `{name}` of an operator owns the cluster. The takeover removes the owner references. The operator must stay stopped until you have deleted `{name}`"
+                )
+            }
+        };
+        let consent = owner.address();
+        if input.consents.contains(&consent) {
+            found.used_consents.insert(consent);
+        } else {
+            let refusal = RefusalDraft::new(reason, format!("confirm with --consent {consent}"));
+            found.refuse(&address, Rule::Consent, refusal.with_consents([&consent]));
+        }
+    }
+    found
+}
+
+fn check_database(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
+    let mut found = Findings::default();
+    let address = input.stack.cluster_address(&cluster.name);
+    let topology = match input.observed.databases.get(&cluster.name) {
+        Some(DatabaseView::Available(topology)) => topology,
+        other => {
+            let why = if let Some(DatabaseView::Unreachable { why }) = other {
+                why.to_string()
+            } else {
+                "no pod is ready".to_owned()
+            };
+            found.block(
+                address,
+                Rule::Import,
+                format!("the database does not respond: {why}"),
+                "restore access to the database, and check `credentials`",
+            );
+            return found;
+        }
+    };
+    if let Some(id) = cluster.inherited.cluster_id.as_ref().filter(|it| **it != topology.cluster_id)
+    {
+        let reason = format!(
+            "the database reports cluster ID {}, but the stack was imported from cluster {id}",
+            topology.cluster_id
+        );
+        found.block(
+            &address,
+            Rule::Identity,
+            reason,
+            "check the kubeconfig context and the namespace. If the members have lost their data, restore their volumes from a \
+             backup. If you replaced the database on purpose, run `tsinfra import` again",
+        );
+    }
+    if let Some(version) =
+        foreign::release(cluster.engine, topology).filter(|it| *it != cluster.version)
+    {
+        found.block(
+            &address,
+            Rule::Import,
+            format!("the database runs version {version}, but the stack sets {}", cluster.version),
+            IMPORT_AGAIN,
+        );
+    }
+    let addresses = input
+        .desired
+        .clusters
+        .get(&cluster.name)
+        .into_iter()
+        .flat_map(|it| &it.pools)
+        .flat_map(|it| &it.addresses);
+    if let Some(missing) = addresses.into_iter().find(|it| !topology.members.contains_key(*it)) {
+        found.block(
+            &address,
+            Rule::Import,
+            format!("the database lists no member with the address {missing}"),
+            IMPORT_AGAIN,
+        );
+    }
+    found
+}
+
+/// Refuses to change the `inherited` tables of a cluster, and warns if they describe objects that do not exist.
+pub fn check_recorded(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let (mut found, declared) = (Findings::default(), cluster.declared);
+    for pool in declared.pools.values() {
+        let recorded = input.stack.pool_names(declared, pool);
+        if declared.inherited_names(pool).as_ref() != Some(&*recorded).filter(|it| it.is_inherited)
+        {
+            let reason = "the `inherited` names differ from those of the existing cluster. Members would start without their data, or under a different address";
+            found.block(
+                input.stack.pool_address(&declared.name, &pool.name),
+                Rule::Immutable,
+                reason,
+                "revert the `inherited` tables of the cluster and the pool",
+            );
+        }
+    }
+    let mut sets = foreign::inherited_sets(input.stack, declared).peekable();
+    let is_missing = |set: ObjectKey| {
+        !input.observed.objects.contains_key(&set)
+            && input.observed.claims_of(&set).next().is_none()
+    };
+    if sets.peek().is_some() && sets.all(is_missing) && declared.restore.is_none() {
+        found.note(format!(
+            "Warning: {} was imported, but its StatefulSets and PVCs do not exist in namespace `{}`. This plan creates a new cluster under \
+             their names.",
+            cluster.address, input.stack.namespace
+        ));
+    }
+    found
+}

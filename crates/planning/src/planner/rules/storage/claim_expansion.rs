@@ -1,0 +1,138 @@
+//! Plans PVC expansions, and refuses those that are impossible.
+
+use serde_json::Value;
+use tsinfra_model::k8s::object::{Kind, NO_PROVISIONER, ObjectKey};
+use tsinfra_model::k8s::views::ClaimView;
+use tsinfra_model::plan::actions::expansion::bytes;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::{Change, ChangeOperation};
+use tsinfra_model::stack::quantity::Quantity;
+
+use crate::planner::facts::storage::expansion::{
+    ClaimExpansion, {self},
+};
+use crate::planner::findings::{Changes, Findings};
+use crate::planner::input::PlanInput;
+use crate::planner::model::pool::PoolModel;
+use crate::planner::rules::storage::terminating_claims;
+
+/// Returns a change for each PVC to expand, refuses impossible expansions, and reports PVCs that are larger than declared.
+pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
+    let (mut changes, mut found) = (Changes::new(), Findings::default());
+    for pool in input.model.pools() {
+        report_oversized(input, &mut found, pool);
+        let expanding = expansion::expansions(input, pool);
+        if expanding.is_empty()
+            || found.merge_refused(terminating_claims::refuse_restart(input, pool))
+        {
+            continue;
+        }
+        if let Some((why, help)) = expanding.iter().find_map(|claim| cannot_expand(input, claim)) {
+            found.block(&pool.stateful_set, Rule::Growth, why, help);
+        }
+        for claim in expanding {
+            let change = change(&claim, "the stack requests more storage for its pool");
+            changes.insert(claim.key.clone(), change);
+        }
+    }
+    (changes, found)
+}
+
+pub fn change(claim: &ClaimExpansion<'_>, reason: &str) -> Change {
+    let size = claim.to;
+    Change {
+        operation: ChangeOperation::Update,
+        reason: reason.to_owned(),
+        summary: match claim.needs_larger_request() {
+            true => format!("expands to {size} while its member keeps running"),
+            false => format!("expansion to {size} has not finished yet"),
+        },
+        fields: expansion::fields(claim),
+    }
+}
+
+/// Reports PVCs that are larger than the stack specifies, unless the stack reduces the size, which is refused elsewhere.
+fn report_oversized(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolModel<'_>) {
+    let template_size = |claim: &ClaimExpansion<'_>| {
+        let template = pool.names.template_of_claim(&pool.live?.value, claim.key)?;
+        ClaimView(template).request().map(bytes)
+    };
+    // Unattended runs expand a PVC up to its `max_size`.
+    let allowed = |claim: &ClaimExpansion<'_>| {
+        let content = pool.names.content_of_claim(claim.key);
+        let ceiling = pool
+            .declared
+            .storage()
+            .find(|(it, _)| Some(*it) == content)
+            .and_then(|(_, it)| it.max_size);
+        ceiling.map_or(bytes(claim.to), Quantity::bytes)
+    };
+    for claim in
+        expansion::claim_sizes(input, pool).filter(|claim| bytes(claim.from) > allowed(claim))
+    {
+        if template_size(&claim).is_none_or(|size| size <= bytes(claim.to)) {
+            found.note(format!(
+                "{} requests {}, which is more than the {} in the stack. The PVC is left unchanged.",
+                claim.key, claim.from, claim.to
+            ));
+        }
+    }
+}
+
+/// The fix if volumes cannot be resized in place.
+const FIX_NEW_POOL: &str = "replace this pool with a new pool of the desired size, which migrates the data and decommissions the old \
+     members";
+
+/// The advice if the pool that bootstrapped a cluster cannot resize its volumes in place. That pool cannot be replaced.
+const FIX_NEW_CLUSTER: &str = "create a new cluster with the desired size and migrate the data yourself (the pool that bootstrapped a \
+     cluster cannot be replaced)";
+
+/// Returns the fix for a StatefulSet whose volumes cannot be resized in place.
+pub fn resize_fix(input: &PlanInput<'_>, set: &ObjectKey) -> &'static str {
+    if input.desired.is_seed_pool(set) { FIX_NEW_CLUSTER } else { FIX_NEW_POOL }
+}
+
+/// Returns the reason and the fix if a PVC cannot be expanded.
+pub fn cannot_expand(
+    input: &PlanInput<'_>,
+    claim: &ClaimExpansion<'_>,
+) -> Option<(String, String)> {
+    let set = input.stack.names.set_of_claim(claim.key);
+    let instead = set.map_or(FIX_NEW_POOL, |set| resize_fix(input, &set));
+    let name = claim.live.as_claim().class_name().unwrap_or_default();
+    let key = ObjectKey::cluster_scoped(Kind::StorageClass, name);
+    let live = input.observed.objects.get(&key);
+    let desired_class = input.desired.objects.get(&key).map(|object| &object.manifest);
+    // Prefer the desired StorageClass, which is applied before any PVC is expanded.
+    let Some(class) = desired_class.or(live.map(|live| &*live.value)) else {
+        let why = format!("{} uses StorageClass `{name}`, which does not exist", claim.key);
+        return Some((
+            why,
+            format!("re-create the StorageClass and plan again. Alternatively, {instead}"),
+        ));
+    };
+    // If such a StorageClass allows expansion, the API server accepts a larger request that is never fulfilled.
+    if class.get("provisioner").and_then(Value::as_str) == Some(NO_PROVISIONER) {
+        let why =
+            format!("StorageClass `{name}` has no provisioner, so its volumes cannot be expanded");
+        return Some((why, format!("revert `size`, or {instead}")));
+    }
+    if class.get("allowVolumeExpansion") != Some(&Value::Bool(true)) {
+        let allow = match desired_class {
+            Some(_) => {
+                "if the CSI driver supports volume expansion, set expandable = true on the tier"
+            }
+            None => {
+                "if the CSI driver supports volume expansion, set allowVolumeExpansion: true on the StorageClass"
+            }
+        };
+        let why = format!("StorageClass `{name}` does not allow volume expansion");
+        return Some((why, format!("{allow}. Otherwise, {instead}")));
+    }
+    if claim.live.as_claim().phase() != Some("Bound") {
+        let why = format!("{} cannot be expanded because it is not bound", claim.key);
+        let help = "get its pod running first. Run `tsinfra status STACK` to see what the pod is waiting for";
+        return Some((why, help.to_owned()));
+    }
+    None
+}

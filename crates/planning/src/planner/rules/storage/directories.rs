@@ -1,0 +1,160 @@
+//! Checks that each directory of a local tier is on an existing node and is not already in use. Two volumes in one directory
+//! would overwrite each other's data.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, ObjectKey};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::rule::Rule;
+
+use crate::desired::labels;
+use crate::planner::facts::storage::directories;
+use crate::planner::facts::storage::directories::VolumeDirectory;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+
+/// Refuses each new local volume whose directory is in use or whose node does not exist. Existing volumes are not checked.
+pub fn check(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    let mut index = DirectoryIndex::default();
+    existing_volumes(input).for_each(|offer| index.add(offer));
+    let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    let new = input.desired.objects.iter().filter(|(key, _)| {
+        key.kind == Kind::PersistentVolume && !input.observed.objects.contains_key(key)
+    });
+    for (key, object) in new {
+        let Some(directory) = VolumeDirectory::from_volume(&object.manifest) else { continue };
+        if let Some(other) = index.overlapping(&directory) {
+            refuse_shared_directory(&mut found, key, &directory, other);
+        }
+        for node in &directory.nodes {
+            match directories::find_node(input.observed, node) {
+                None => {
+                    let tier = labels::tier_of(&object.manifest).unwrap_or_default();
+                    missing.entry(tier).or_default().insert(node);
+                }
+                Some(live) if live.as_node().is_cordoned() => {
+                    found.note(format!(
+                        "Node `{node}` is cordoned. No member can use a volume on `{node}` until you uncordon the node."
+                    ));
+                }
+                Some(_) => {}
+            }
+        }
+        index.add(DirectoryVolume {
+            name: key.to_string(),
+            fix: FIX_SHARED_DIRECTORY.to_owned(),
+            directory,
+        });
+    }
+    for (tier, nodes) in missing {
+        let named: Vec<String> = nodes.iter().map(|node| format!("`{node}`")).collect();
+        found.block(
+            input.stack.tier_address(tier),
+            Rule::Node,
+            format!("no Kubernetes node has the hostname {}", named.join(" or ")),
+            "list the hostnames with `kubectl get nodes -L kubernetes.io/hostname`. Correct the name, or add the node \
+             to Kubernetes first",
+        );
+    }
+    found
+}
+
+#[derive(Default)]
+struct DirectoryIndex<'a> {
+    all: Vec<DirectoryVolume<'a>>,
+    /// Positions in `all`, by node name. The key `None` holds the directories that are used on every node.
+    by_node: BTreeMap<Option<&'a str>, Vec<usize>>,
+}
+
+impl<'a> DirectoryIndex<'a> {
+    fn add(&mut self, offer: DirectoryVolume<'a>) {
+        let nodes = &offer.directory.nodes;
+        for node in nodes.iter().copied().map(Some).chain(nodes.is_empty().then_some(None)) {
+            self.by_node.entry(node).or_default().push(self.all.len());
+        }
+        self.all.push(offer);
+    }
+
+    /// Returns the first indexed volume whose directory overlaps `directory`. `directory` must specify its node.
+    fn overlapping(&self, directory: &VolumeDirectory<'a>) -> Option<&DirectoryVolume<'a>> {
+        let nodes = directory.nodes.iter().copied().map(Some).chain([None]);
+        let candidates = nodes.filter_map(|node| self.by_node.get(&node)).flatten();
+        let first = candidates
+            .filter(|position| self.all[**position].directory.overlaps(directory))
+            .min()?;
+        self.all.get(*first)
+    }
+}
+
+fn refuse_shared_directory(
+    found: &mut Findings,
+    key: &ObjectKey,
+    directory: &VolumeDirectory<'_>,
+    other: &DirectoryVolume<'_>,
+) {
+    let nodes = directory.nodes.join(", ");
+    let name = &other.name;
+    let other_path =
+        if other.directory.path == directory.path { "it" } else { other.directory.path };
+    found.block(
+        key,
+        Rule::Directory,
+        format!(
+            "two volumes would share directory {} on node {nodes}: {name} already uses {other_path}",
+            directory.path
+        ),
+        &other.fix,
+    );
+}
+
+const FIX_SHARED_DIRECTORY: &str = "choose a directory that no other volume uses";
+
+/// A PersistentVolume that stores its data in a directory on a node.
+struct DirectoryVolume<'a> {
+    /// The volume's key and its managing stack, for messages.
+    name: String,
+    /// The fix for a second volume that would use the same directory.
+    fix: String,
+    directory: VolumeDirectory<'a>,
+}
+
+/// Returns the existing volumes that expose a directory on a node, regardless of their owner.
+fn existing_volumes<'a, 'i>(
+    input: &'i PlanInput<'a>,
+) -> impl Iterator<Item = DirectoryVolume<'a>> + use<'a, 'i> {
+    let stack = input.stack;
+    input.observed.of_kind(Kind::PersistentVolume).filter_map(move |(key, live)| {
+        let directory = VolumeDirectory::from_volume(&live.value)?;
+        let (owner, fix) = match live.label(LABEL_STACK) {
+            Some(of) if *of == stack.name => {
+                (" (managed by this stack)".to_owned(), fix_for_own_volume(input, live))
+            }
+            Some(of) => (format!(" (managed by stack `{of}`)"), fix_for_foreign_volume()),
+            None => (String::new(), fix_for_foreign_volume()),
+        };
+        Some(DirectoryVolume { name: format!("{key}{owner}"), fix, directory })
+    })
+}
+
+fn fix_for_foreign_volume() -> String {
+    format!(
+        "{FIX_SHARED_DIRECTORY}. Alternatively, make sure that the existing volume is unused, delete it, and wipe its \
+         directory"
+    )
+}
+
+/// Returns the fix for a directory that holds this stack's data. Most likely, its tier was renamed.
+fn fix_for_own_volume(input: &PlanInput<'_>, live: &LiveObject) -> String {
+    let Some(tier) = live.label(LABEL_TIER) else { return fix_for_foreign_volume() };
+    let address = input.stack.tier_address(tier);
+    match input.stack.storage.contains_key(tier) {
+        true => format!(
+            "the directory holds data of `{address}`. Keep the directory in that tier, or {FIX_SHARED_DIRECTORY}"
+        ),
+        false => format!(
+            "the directory holds data of `{address}`. Add that tier back to the stack, or add a [[moved]] block if you \
+             renamed it"
+        ),
+    }
+}

@@ -1,0 +1,286 @@
+//! Rules for retained data, which is on PVCs whose StatefulSet was deleted. Members that start on these PVCs load the old data,
+//! so they must match the original members and be able to read that data (safety rules 2 and 7).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use db_engine::cluster::{EngineKind, Role};
+use db_engine::engine::host;
+use tsinfra_model::inventory::ClusterState;
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, ObjectKey};
+use tsinfra_model::names;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::stack::Cluster;
+use tsinfra_model::wording::{count, summarize_names};
+
+use crate::planner::facts;
+use crate::planner::facts::membership::{deleted_members, orphans};
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::claims;
+use crate::planner::facts::storage::claims::KeepReason;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
+use crate::planner::rules::databases::fixed_settings::check_fixed_settings;
+use crate::planner::rules::databases::versions;
+
+/// Reports the retained data that members will start with, and refuses changes that would lose it or could not read it.
+pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
+    let mut found = Findings::default();
+    for model in &input.model.clusters {
+        if refuse_partial_data(input, &mut found, model) {
+            continue;
+        }
+        let kept: Vec<RetainedClaims<'_>> =
+            model.pools.iter().filter_map(|pool| RetainedClaims::for_pool(input, pool)).collect();
+        kept.iter().for_each(|pool| pool.report(&mut found));
+        refuse_undeclared_pools(input, &mut found, model);
+        let (cluster, Some(entry)) = (model.declared, model.state) else { continue };
+        if refuse_engine_change(input, &mut found, cluster, entry, model) || kept.is_empty() {
+            continue;
+        }
+        let why = format!(
+            "the retained data was written by version {}, and version {} may not be able to read it",
+            entry.version,
+            facts::databases::versions::release(input, cluster)
+        );
+        found.merge(versions::refuse_older(input, cluster, &entry.version, why));
+        found.merge(versions::check_upgrade(input, cluster, &entry.version));
+        for pool in &kept {
+            found.merge(check_fixed_settings(earlier, model, pool.pool));
+        }
+    }
+    found
+}
+
+/// Refuses an engine change while StatefulSets or PVCs of the old engine exist. Returns whether a refusal was added.
+fn refuse_engine_change(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    cluster: &Cluster,
+    entry: &ClusterState,
+    model: &ClusterModel<'_>,
+) -> bool {
+    let Some(old_engine) = entry.engine.filter(|old_engine| *old_engine != cluster.engine) else {
+        return false;
+    };
+    let exists =
+        |pool: &PoolModel<'_>| pool.live.is_some() || claims::mounted(input, pool).next().is_some();
+    if !model.pools.iter().any(exists) {
+        return false;
+    }
+    found.block(
+        &model.address,
+        Rule::Immutable,
+        format!(
+            "the cluster's data was written by {}, and {} cannot read it",
+            old_engine.title(),
+            cluster.engine.title()
+        ),
+        format!(
+            "revert to {}, or declare a new cluster with a different name for the new {}",
+            engine_keys(old_engine, cluster.engine),
+            if old_engine.as_str() == cluster.engine.as_str() { "dialect" } else { "engine" },
+        ),
+    );
+    true
+}
+
+/// Formats the stack file settings that switch a cluster from the engine `now` back to `engine`.
+fn engine_keys(engine: EngineKind, now: EngineKind) -> String {
+    let dialect = match engine {
+        EngineKind::Kaiwudb(branch) => format!("dialect = \"{}\"", branch.as_str()),
+        EngineKind::Iotdb | EngineKind::Tdengine => String::new(),
+    };
+    match (engine.as_str() == now.as_str(), engine.dialect()) {
+        (true, _) => dialect,
+        (false, None) => format!("engine = \"{engine}\""),
+        (false, Some(_)) => format!("engine = \"{engine}\" and {dialect}"),
+    }
+}
+
+/// Refuses to restore a cluster whose destroy retained only part of its data. Returns whether a refusal was added.
+fn refuse_partial_data(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    cluster: &ClusterModel<'_>,
+) -> bool {
+    let deleted = deleted_members::missing_members(input, cluster);
+    if deleted.is_empty() {
+        return false;
+    }
+    let kept = cluster.pools.iter().flat_map(|pool| claims::mounted(input, pool));
+    let kept: Vec<&str> = kept.map(|(claim, _)| claim.name.as_str()).collect();
+    found.block(
+        &cluster.address,
+        Rule::KeptClaims,
+        format!(
+            "the cluster's retained data is incomplete. The data of {} was deleted when the cluster was destroyed",
+            summarize_names(&deleted)
+        ),
+        format!(
+            "to start with an empty database, delete the remaining PVCs ({}) or give the cluster a different name",
+            summarize_names(&kept)
+        ),
+    );
+    true
+}
+
+/// Refuses to create or restore a cluster that omits a pool with retained data. The cluster would silently start without that
+/// data.
+fn refuse_undeclared_pools(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    cluster: &ClusterModel<'_>,
+) {
+    let exists = |set: &ObjectKey| input.observed.objects.contains_key(set);
+    if cluster.sets().all(exists) {
+        return;
+    }
+    let mut retained: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (key, live) in ownership::owned_by_cluster(input, cluster.name) {
+        let is_live_claim = key.kind == Kind::PersistentVolumeClaim && !live.is_terminating();
+        let (true, Some(pool)) = (is_live_claim, live.label(LABEL_POOL)) else { continue };
+        let is_declared = cluster.pools.iter().any(|declared| declared.name == pool);
+        let has_stateful_set =
+            input.stack.names.set_of_claim(key).is_some_and(|set| {
+                exists(&set) || !orphans::for_stateful_set(input, &set).is_empty()
+            });
+        let is_removed = cluster.topology.is_some_and(|topology| {
+            input
+                .stack
+                .names
+                .member_of_claim(key)
+                .is_some_and(|member| !topology.lists_host(member))
+        });
+        if !is_declared && !has_stateful_set && !is_removed {
+            retained.entry(pool).or_default().push(key.to_string());
+        }
+    }
+    for (pool, claims) in retained {
+        let address = input.stack.pool_address(cluster.name, pool);
+        found.block(
+            &address,
+            Rule::KeptClaims,
+            format!("the stack does not declare this pool, so the cluster would start without the data on {}", claims.join(", ")),
+            format!(
+                "put [{address}] back into the stack, or delete the pool's PVCs if you do not need their data. To rename \
+                 the pool, apply it under its old name first, then add a [[moved]] block"
+            ),
+        );
+    }
+}
+
+/// Warns of a probable rename: the stack adds an empty cluster, and a cluster that it no longer declares still has data.
+pub fn warn_dropped_clusters(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    let is_empty =
+        |pool: &PoolModel<'_>| pool.live.is_none() && claims::mounted(input, pool).next().is_none();
+    let Some(new) = input.model.clusters.iter().find(|it| it.pools.iter().all(is_empty)) else {
+        return found;
+    };
+    let running: BTreeSet<&str> = ownership::owned(input)
+        .filter(|(key, _)| key.kind == Kind::StatefulSet)
+        .filter_map(|(_, live)| live.label(LABEL_CLUSTER))
+        .collect();
+    let retained: BTreeSet<&str> = ownership::remaining_clusters(input).collect();
+    let new = &new.address;
+    for old in retained.difference(&running).filter(|it| !input.desired.clusters.contains_key(**it))
+    {
+        let old = input.stack.cluster_address(old);
+        found.note(format!(
+            "The stack no longer declares {old}, but its PVCs still hold data, and {new} starts empty. If you renamed \
+             the cluster, add a [[moved]] block from {old} to {new}."
+        ));
+    }
+    found
+}
+
+pub fn report_deferred_scale_in(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    for (set, requested) in &input.desired.deferred {
+        let Some(pool) = input.model.pool(set) else { continue };
+        let members = count(pool.addresses.len(), "member");
+        let keeps =
+            format!("{set} keeps {members} for now, although the stack specifies {requested}");
+        if let Some(name) = awaited_member(pool) {
+            found.note(format!(
+                "{set} is temporarily scaled back up to {members}, although the stack specifies {requested}. {name} was \
+                 stopped during its decommissioning, and the database runs no other operation until that member \
+                 is running again. The next plan drains {name}."
+            ));
+            continue;
+        }
+        found.note_for([set], match pool.role {
+            Role::Control => {
+                format!("{keeps}. All of these members have retained data, and this plan removes none of them.")
+            }
+            _ => format!(
+                "{keeps}. The next plan drains the extra members, once all members are running and the database \
+                 responds."
+            ),
+        });
+    }
+    found
+}
+
+/// The pool's member that must run again before the database can finish removing it.
+fn awaited_member<'a>(pool: &PoolModel<'a>) -> Option<&'a str> {
+    let mut addresses = pool.topology?.blocked_removals.iter();
+    addresses.find(|address| pool.addresses.contains(*address)).map(|address| host(address))
+}
+
+pub struct RetainedClaims<'a> {
+    pool: &'a PoolModel<'a>,
+    /// The number of members that left PVCs behind when the pool's StatefulSet was deleted.
+    members: usize,
+}
+
+impl<'a> RetainedClaims<'a> {
+    /// Finds a pool's retained PVCs. Returns `None` if there are none, or if the pool has a StatefulSet or running pods.
+    fn for_pool(input: &PlanInput<'a>, pool: &'a PoolModel<'a>) -> Option<Self> {
+        let has_running_pods =
+            input.observed.pods_of(&pool.stateful_set).any(|(_, pod)| !pod.is_terminating());
+        if has_running_pods || pool.live.is_some() {
+            return None;
+        }
+        let owned =
+            claims::for_pool(input, &pool.stateful_set).into_iter().filter(|(key, live)| {
+                ownership::is_managed(input.stack, input.observed, key, live)
+                    && !live.is_terminating()
+            });
+        let members: BTreeSet<Option<u32>> = owned.map(|(key, _)| names::ordinal(key)).collect();
+        let members = members.len();
+        (members > 0).then_some(Self { pool, members })
+    }
+
+    fn report(&self, found: &mut Findings) {
+        let members = count(self.members, self.pool.title);
+        let set = &self.pool.stateful_set.name;
+        found.note_for(
+            [&self.pool.stateful_set],
+            match self.members {
+                1 if self.pool.claims.len() == 1 => {
+                    format!("{members} of `{set}` starts with the data retained on its PVC.")
+                }
+                1 => format!("{members} of `{set}` starts with the data retained on its PVCs."),
+                _ => format!("{members} of `{set}` start with the data retained on their PVCs."),
+            },
+        );
+    }
+}
+
+impl fmt::Display for KeepReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::TierRetains => "its tier's reclaim policy is Retain",
+            Self::VolumeRetains => {
+                "the volume's reclaim policy is Retain, which overrides the tier's policy of Delete"
+            }
+            Self::ForeignSibling => {
+                "another PVC of the same member belongs to a different database"
+            }
+        })
+    }
+}

@@ -1,0 +1,187 @@
+//! Refusals and fixes for members that have lost a PVC.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, LABEL_FORCE_REMOVED, ObjectKey};
+use tsinfra_model::names;
+use tsinfra_model::plan::remedy::MemberFix;
+
+use crate::desired::DesiredPool;
+use crate::planner::facts::membership::dead_member;
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::claims;
+use crate::planner::facts::storage::missing_volumes::{IncompleteMember, has_stateful_set};
+use crate::planner::facts::storage::retained_data::{is_wipeable, previous_volume};
+use crate::planner::input::PlanInput;
+use crate::planner::refusal::{RefusalDraft, consent_flags};
+
+pub fn missing_claim_refusal(member: &IncompleteMember, input: &PlanInput<'_>) -> RefusalDraft {
+    let IncompleteMember { pod, kept, missing, .. } = member;
+    let (has_none, missing_names) = (kept.is_empty(), join_names(missing));
+    let kept = join_names(kept);
+    let reason = match has_none {
+        true => {
+            let pvcs = if missing.len() == 1 { "PVC" } else { "PVCs" };
+            format!(
+                "the database still lists {}, but the member is missing {pvcs} {missing_names} and would start empty",
+                pod.name
+            )
+        }
+        false => format!(
+            "{} still has PVC {kept} but is missing {missing_names}, so it would start with incomplete data",
+            pod.name,
+        ),
+    };
+    if member.is_force_removed {
+        let help = format!("run `tsinfra replace STACK {}` to resume the replacement", pod.name);
+        return RefusalDraft::new(reason, help).with_remedy(&pod.name, MemberFix::Replace);
+    }
+    let restore_help = rebind_help(input, missing, &missing_names).unwrap_or_else(|| {
+        format!("restore {missing_names} and rebind each PVC to its original volume")
+    });
+    let exists = input.observed.objects.contains_key(pod) || has_none;
+    let can_replace = !exists || dead_member::may_be_lost(input, pod);
+    let alternative = match exists {
+        true if !dead_member::may_be_lost(input, pod) => format!(
+            "if the volume is lost, remove {} from the database manually (`tsinfra status` shows its ID). The next \
+             apply starts the pod as a new, empty member",
+            pod.name
+        ),
+        true => format!(
+            "if the volume is lost, add new volumes for the member to the stack and run `tsinfra replace STACK {}`",
+            pod.name
+        ),
+        false => format!(
+            "if the missing volume is lost, delete {kept} as well, so that the member {}",
+            empty_start_help(&pod.name)
+        ),
+    };
+    let refusal =
+        RefusalDraft::new(reason, format!("{restore_help}. Alternatively, {alternative}"));
+    if can_replace { refusal.with_remedy(&pod.name, MemberFix::Replace) } else { refusal }
+}
+
+pub fn recreated_claim_warning(member: &IncompleteMember) -> Option<String> {
+    if member.recreated.is_empty() || !member.missing.is_empty() {
+        return None;
+    }
+    let (new, pod) = (join_names(&member.recreated), &member.pod.name);
+    Some(format!(
+        "PVC {new} is not the original PVC of {pod} and has no member ID. If you restored the volume, copy the \
+         annotation {ANNOTATION_MEMBER} from {}. Otherwise, the data from the original PVC is missing, so \
+         make sure that other members have a replica of it.",
+        join_names(&member.kept)
+    ))
+}
+
+/// Returns a refusal if every member of a pool lacks a PVC, and no volume of the missing PVCs remains. The likely cause is a
+/// volume that was added to the pool's `storage` later.
+pub fn pool_missing_claim_refusal(
+    input: &PlanInput<'_>,
+    pool: &DesiredPool,
+    incomplete: &[&IncompleteMember],
+) -> Option<RefusalDraft> {
+    let missing: Vec<ObjectKey> =
+        incomplete.iter().flat_map(|member| member.missing.clone()).collect();
+    let kept: Vec<ObjectKey> = incomplete.iter().flat_map(|member| member.kept.clone()).collect();
+    let affects_all = (0..pool.replicas()).all(|ordinal| {
+        missing.iter().any(|claim| names::ordinal(claim) == Some(ordinal))
+            || claims::for_member(input, &pool.stateful_set, ordinal).is_empty()
+    });
+    let has_leftover = missing.iter().any(|claim| previous_volume(input, claim).is_some());
+    let applies =
+        missing.len() > 1 && affects_all && !has_leftover && !has_stateful_set(input, pool);
+    applies.then(|| {
+        RefusalDraft::new(
+            format!(
+                "the pool's members still have PVCs {} but are missing {}. The members would start with incomplete \
+                 data or mismatched volumes",
+                join_names(&kept),
+                join_names(&missing)
+            ),
+            "restore the missing PVCs and bind them to their original volumes. If the PVCs are missing because you \
+             added a volume to the pool's `storage`, revert that change. To change a pool's volumes, wait until the \
+             pool is running again, then replace it with a new pool",
+        )
+    })
+}
+
+/// Returns the refusal for members of an unreachable database whose PVCs were deleted while their data remains.
+pub fn leftover_data_refusal(input: &PlanInput<'_>, claims: &[ObjectKey]) -> RefusalDraft {
+    let pvc_names = join_names(claims);
+    let reason = match claims {
+        [_] => format!(
+            "PVC {pvc_names} was deleted, but its volume still holds data. The member would start without the data on \
+             its old volume"
+        ),
+        _ => format!(
+            "PVCs {pvc_names} were deleted, but their volumes still hold data. The members would start without the \
+             data on their old volumes"
+        ),
+    };
+    // The scheduler decides which PVC gets which volume.
+    let volumes: BTreeSet<&ObjectKey> =
+        claims.iter().filter_map(|claim| previous_volume(input, claim)).collect();
+    let can_be_wiped = volumes.iter().all(|volume| is_wipeable(input, volume));
+    let consents: Vec<String> =
+        volumes.iter().filter(|_| can_be_wiped).map(ToString::to_string).collect();
+    let discard_help = if can_be_wiped {
+        format!("wipe and reuse the volumes with {}", consent_flags(&consents))
+    } else {
+        let each = if claims.len() == 1 { "the member" } else { "each member" };
+        let is_directory = |volume: &&ObjectKey| {
+            let live = input.observed.objects.get(*volume);
+            live.is_some_and(|live| live.as_volume().local_path().is_some())
+        };
+        let clear = match volumes.iter().any(is_directory) {
+            true => " and wipe their directories",
+            false => "",
+        };
+        format!("delete the volumes{clear}, so that {each} {}", empty_start_help("MEMBER"))
+    };
+    let restore_help = rebind_help(input, claims, &pvc_names);
+    let restore_help = restore_help.unwrap_or_else(|| format!("restore {pvc_names}"));
+    let pool = claims
+        .first()
+        .and_then(|claim| input.desired.pool_of(&input.stack.names.set_of_claim(claim)?));
+    let new_cluster_help = match pool.is_some_and(|(cluster, _, _)| {
+        ownership::remaining_clusters(input).all(|left| left != cluster)
+    }) {
+        true => {
+            ". To create a new cluster and leave the old data untouched, run `tsinfra apply STACK --refresh-only` first"
+        }
+        false => "",
+    };
+    RefusalDraft::new(
+        reason,
+        format!(
+            "{restore_help}. If the data is no longer needed, {discard_help}{new_cluster_help}"
+        ),
+    )
+    .with_consents(consents)
+}
+
+/// Returns instructions for rebinding deleted PVCs, if any of their volumes remain. `pvc_names` lists the PVCs.
+pub fn rebind_help(input: &PlanInput<'_>, claims: &[ObjectKey], pvc_names: &str) -> Option<String> {
+    let volumes: BTreeSet<&ObjectKey> =
+        claims.iter().filter_map(|claim| previous_volume(input, claim)).collect();
+    let volumes: Vec<String> = volumes.into_iter().map(ToString::to_string).collect();
+    let have = if volumes.len() == 1 { "holds" } else { "hold" };
+    (!volumes.is_empty()).then(|| {
+        format!(
+            "to rebind {pvc_names}, remove `uid` and `resourceVersion` from spec.claimRef of {}, which still {have} the data",
+            volumes.join(" and ")
+        )
+    })
+}
+
+pub fn join_names(claims: &[ObjectKey]) -> String {
+    claims.iter().map(|claim| claim.name.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+fn empty_start_help(pod: &str) -> String {
+    format!(
+        "starts empty. If the database rejects the empty member, label its PVC {LABEL_FORCE_REMOVED}=true and run `tsinfra \
+         replace STACK {pod}`"
+    )
+}

@@ -1,0 +1,154 @@
+//! Refuses to start members with only part of the volumes they had.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::cluster::VolumeContent;
+use tsinfra_model::k8s::object::{LABEL_TIER, ObjectKey};
+use tsinfra_model::k8s::views::ObjectView;
+use tsinfra_model::plan::rule::Rule;
+
+use crate::desired::labels;
+use crate::planner::facts::membership::orphans;
+use crate::planner::facts::storage::free_volumes;
+use crate::planner::facts::storage::missing_volumes::{
+    IncompleteMember, {self},
+};
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::model::pool::PoolModel;
+use crate::planner::rules::storage::lost_claims;
+
+const REVERT_STORAGE_HELP: &str = "revert the pool's `storage`. To change a pool's volumes, wait until the pool is running \
+     again, then replace it with a new pool";
+
+/// Refuses to start members that lack one of their PVCs, and reports members that already run with a re-created PVC.
+pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let all = (0..pool.replicas()).filter_map(|it| IncompleteMember::detect(input, pool, it));
+    // An interrupted replacement can resume only after its StatefulSet has been re-created.
+    let awaits_set = |member: &IncompleteMember| {
+        let is_removed =
+            pool.topology.is_some_and(|topology| !topology.lists_host(&member.pod.name));
+        pool.live.is_none() && member.is_force_removed && is_removed
+    };
+    let incomplete: Vec<IncompleteMember> =
+        all.filter(|member| !member.is_replaced(input) && !awaits_set(member)).collect();
+    check_pool(input, &mut found, pool, &incomplete);
+    check_orphan_volumes(input, &mut found, pool);
+    found
+}
+
+fn check_pool(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    pool: &PoolModel<'_>,
+    incomplete: &[IncompleteMember],
+) {
+    let lacking: Vec<&IncompleteMember> =
+        incomplete.iter().filter(|member| !member.missing.is_empty()).collect();
+    if let Some(refusal) = lost_claims::pool_missing_claim_refusal(input, pool, &lacking) {
+        found.refuse(&pool.address, Rule::KeptClaims, refusal);
+    } else {
+        let (down, others): (Vec<&&IncompleteMember>, Vec<&&IncompleteMember>) = lacking
+            .iter()
+            .partition(|member| member.is_only_in_inventory && !member.is_force_removed);
+        let gone: Vec<ObjectKey> = down.iter().flat_map(|member| member.missing.clone()).collect();
+        let down_refusal =
+            (!gone.is_empty()).then(|| lost_claims::leftover_data_refusal(input, &gone));
+        let other_refusals =
+            others.into_iter().map(|member| lost_claims::missing_claim_refusal(member, input));
+        for refusal in down_refusal.into_iter().chain(other_refusals) {
+            found.refuse(&pool.address, Rule::KeptClaims, refusal);
+        }
+    }
+    refuse_new_volumes(input, found, pool, &lacking);
+    let undeclared: Vec<&str> =
+        incomplete.iter().flat_map(|member| &member.unmounted).map(|it| it.name.as_str()).collect();
+    if !undeclared.is_empty() {
+        let reason = format!(
+            "the members have retained data on {}, but the pool's `storage` no longer declares that volume. The \
+             members would start without the retained data",
+            undeclared.join(", ")
+        );
+        found.block(&pool.address, Rule::KeptClaims, reason, REVERT_STORAGE_HELP);
+    }
+    for member in incomplete {
+        lost_claims::recreated_claim_warning(member)
+            .into_iter()
+            .for_each(|message| found.note(message));
+        if let Some((one, other)) = &member.mismatched_claims {
+            found.block(
+                &pool.address,
+                Rule::StaleClaim,
+                format!("{one} and {other} are annotated with different member IDs"),
+                "restore the member's own PVC. If both PVCs do belong to this member, correct the \
+                 tsinfra.dev/member-id annotation",
+            );
+        }
+    }
+}
+
+/// Refuses to create volumes that would bind immediately to a member that has lost a volume.
+fn refuse_new_volumes(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    pool: &PoolModel<'_>,
+    lacking: &[&IncompleteMember],
+) {
+    let waiting = lacking.iter().filter(|member| input.observed.objects.contains_key(&member.pod));
+    let waiting: Vec<&&IncompleteMember> = waiting.collect();
+    if waiting.is_empty() {
+        return;
+    }
+    let new_volumes = free_volumes::planned_volumes(input, pool);
+    let could_bind = |member: &IncompleteMember, tier: &str| {
+        let accepts = member.volume_filter(input);
+        let of_tier = new_volumes.iter().filter(|(_, it)| labels::tier_of(it) == Some(tier));
+        of_tier.into_iter().any(|(_, manifest)| accepts(manifest))
+    };
+    let mut by_tier: BTreeMap<&str, Vec<ObjectKey>> = BTreeMap::new();
+    let missing =
+        waiting.iter().flat_map(|member| member.missing.iter().map(move |it| (*member, it)));
+    for (member, claim) in missing {
+        let template = pool.names.template_of_claim(pool.manifest, claim);
+        let tier = template.and_then(|template| ObjectView(template).label(LABEL_TIER));
+        if let Some(tier) = tier.filter(|tier| could_bind(member, tier)) {
+            by_tier.entry(tier).or_default().push(claim.clone());
+        }
+    }
+    for (tier, claims) in by_tier {
+        found.block(
+            input.stack.tier_address(tier),
+            Rule::KeptClaims,
+            format!(
+                "a new volume in this tier could be bound to {}, whose member has lost the data on its old volume",
+                lost_claims::join_names(&claims)
+            ),
+            "do not add volumes until that member has all its volumes again or has been replaced",
+        );
+    }
+}
+
+/// Refuses to re-create a StatefulSet whose claim templates differ from the volumes of its orphaned pods.
+fn check_orphan_volumes(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolModel<'_>) {
+    let declared: BTreeSet<VolumeContent> = pool.claims.iter().copied().collect();
+    let orphaned = orphans::for_stateful_set(input, &pool.stateful_set);
+    let other = orphaned.iter().find(|(_, pod)| missing_volumes::mounted(pod, pool) != declared);
+    if let Some((pod, live)) = other {
+        let describe = |contents: &BTreeSet<VolumeContent>| {
+            contents.iter().map(|it| it.title()).collect::<Vec<_>>().join(" and ")
+        };
+        found.block(
+            &pool.address,
+            Rule::KeptClaims,
+            format!(
+                "{} is running without its StatefulSet and has volumes for {}, but the stack declares volumes for {}. \
+                 After a restart, the data on any undeclared volume would be missing",
+                pod.name,
+                describe(&missing_volumes::mounted(live, pool)),
+                describe(&declared),
+            ),
+            REVERT_STORAGE_HELP,
+        );
+    }
+}

@@ -1,0 +1,202 @@
+//! Detects PVCs left over from an earlier cluster or member, before a pod mounts them.
+
+use db_engine::cluster::Role;
+use tsinfra_model::k8s::object::{ANNOTATION_DATABASE, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK};
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::wording::summarize_names;
+
+use crate::planner::facts::databases::database;
+use crate::planner::facts::membership::{deleted_members, members, missing_seed, orphans};
+use crate::planner::facts::storage::{claims, missing_volumes};
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
+use crate::planner::rules::membership::shape;
+use crate::planner::rules::storage::lost_claims;
+
+/// Refuses PVCs that belong to another stack or pool, to a removed member, or to a cluster whose seed pool would start empty.
+pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    for pool in &cluster.pools {
+        check_foreign_claims(input, &mut found, pool);
+        check_scale_out_claims(input, &mut found, pool);
+    }
+    check_rebootstrap(input, &mut found, cluster);
+    found
+}
+
+fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolModel<'_>) {
+    for (key, claim) in claims::mounted(input, pool) {
+        if claim.label(LABEL_STACK) != Some(&input.stack.name) {
+            // The previous owner's leftover PVCs matter only to a scale-out.
+            let is_unused =
+                pool.live.is_some() && names::ordinal(key).is_some_and(|it| it >= pool.replicas());
+            if is_unused && input.stack.names.is_inherited(&pool.stateful_set.name) {
+                continue;
+            }
+            found.block(
+                key,
+                Rule::StaleClaim,
+                format!(
+                    "a {} would mount this PVC, but the PVC does not belong to this stack",
+                    pool.title
+                ),
+                "if the PVC holds this pool's data, adopt it with `tsinfra adopt STACK`. Otherwise, rename the pool, \
+                 or delete the PVC if you do not need its data",
+            );
+        } else if let (Some(owner), Some(other)) =
+            (claim.label(LABEL_CLUSTER), claim.label(LABEL_POOL))
+            && (owner, other) != (pool.cluster.name.as_str(), pool.name.as_str())
+        {
+            let owner = input.stack.pool_address(owner, other);
+            found.block(
+                key,
+                Rule::StaleClaim,
+                format!(
+                    "a {} would mount this PVC, but the PVC belongs to {owner}, which uses the same PVC names",
+                    pool.title
+                ),
+                "rename the pool, or delete the PVC if you do not need its data",
+            );
+        }
+    }
+}
+
+/// Refuses to scale out onto the PVC of a removed member, because the new member would start with its data. The PVC is valid if
+/// the database still lists the member.
+fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolModel<'_>) {
+    let cluster = &pool.cluster.name;
+    let orphaned = orphans::for_stateful_set(input, &pool.stateful_set);
+    let current = match pool.live {
+        Some(_) => pool.live_replicas(),
+        None if orphaned.is_empty() => return,
+        None => i64::from(orphans::replicas_needed(&orphaned)),
+    };
+    if database::has_cluster_id_mismatch(input, cluster) {
+        return;
+    }
+    // A PVC gets its IDs only after its member has joined.
+    let is_own_or_new = |claim: &LiveObject| {
+        members::has_known_member_id(input, cluster, claim)
+            || claim.annotation(ANNOTATION_DATABASE).is_none()
+    };
+    for (key, claim) in claims::mounted(input, pool) {
+        let ordinal = names::ordinal(key).unwrap_or(0);
+        let Some(member) =
+            pool.members.get(ordinal as usize).filter(|_| i64::from(ordinal) >= current)
+        else {
+            continue;
+        };
+        match member.has_topology.then_some(member.listed.is_some()) {
+            Some(true) => {}
+            // A member lost while its StatefulSet was deleted must be able to return without a database query.
+            None if !orphaned.is_empty() => {}
+            // The PVCs of a stopped pool belong to its stopped members.
+            None if pool.live.and_then(LiveObject::stopped_replicas) > Some(ordinal) => {}
+            // If all members or a majority of voters were stopped, the database cannot respond until they return.
+            None if (current == 0 || !members::is_majority(pool, current))
+                && members::was_applied(pool) => {}
+            // See `desired::deferred`: the quorum may need this member's vote.
+            None if pool.role == Role::Control && input.desired.deferred.contains_key(&pool.stateful_set) => {}
+            // The member was stopped without being decommissioned, and the database may need it in order to respond.
+            None if members::was_scaled_externally(pool) && is_own_or_new(claim) => {}
+            Some(false) => found.block(
+                key,
+                Rule::StaleClaim,
+                format!(
+                    "a new {} would start with the old data on this PVC. The member that the PVC is named after is \
+                     not in the database",
+                    pool.title
+                ),
+                "delete the PVC if you do not need its data, then plan again",
+            ),
+            None => found.block(
+                key,
+                Rule::StaleClaim,
+                format!(
+                    "a {} would mount this PVC, but the database does not respond, so tsinfra cannot verify that the \
+                     data belongs to that member",
+                    pool.title
+                ),
+                "do not delete the PVC. Run `tsinfra status STACK` to see why the database does not respond, fix the \
+                 cause, then plan again",
+            ),
+        }
+    }
+}
+
+fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &ClusterModel<'_>) {
+    // `kept_data` reports data that was deleted on purpose.
+    if found.merge_refused(shape::refuse_seed_change(input, cluster))
+        || !deleted_members::missing_members(input, cluster).is_empty()
+    {
+        return;
+    }
+    let (control, storing): (Vec<_>, Vec<_>) = cluster.pools.iter().partition(|pool| pool.is_seed);
+    let bootstraps = !missing_seed::has_other_voters(input, cluster.name, None)
+        && control
+            .iter()
+            .all(|pool| pool.live.is_none() && claims::mounted(input, pool).next().is_none());
+    let engine = cluster.engine;
+    // A member writes nothing until it is admitted, and the members of another pool keep running without the seed pool.
+    let has_data = |claim: &LiveObject| {
+        engine.info().bootstrap_statement.is_none()
+            || claim.annotation(ANNOTATION_DATABASE).is_some()
+    };
+    if engine.info().joins_through_seed_pool
+        && shape::undeclared_sets(input, cluster).next().is_some()
+    {
+        return;
+    }
+    let old: Vec<String> = storing
+        .iter()
+        .flat_map(|pool| claims::mounted(input, pool))
+        .filter(|(_, claim)| has_data(claim))
+        .map(|(key, _)| key.name.clone())
+        .collect();
+    let title = cluster.seed_pool().map_or("member", |pool| pool.title);
+    if bootstraps && !old.is_empty() {
+        found.block(
+            &cluster.address,
+            Rule::StaleClaim,
+            format!(
+                "new {title}s would bootstrap a new cluster, but these PVCs still hold data from the old cluster: {}",
+                old.join(", ")
+            ),
+            format!(
+                "restore the PVCs of the {title}s, or delete the old cluster's remaining PVCs if you do not need their data"
+            ),
+        );
+    } else {
+        check_missing_seed_claim(input, found, cluster);
+    }
+}
+
+/// Refuses to start the first ConfigNode without its PVC, because it would bootstrap a new cluster while the other members wait
+/// for it. If the database responds, the check for missing volumes reports the member instead.
+fn check_missing_seed_claim(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    cluster: &ClusterModel<'_>,
+) {
+    let Some((claim, kept)) = missing_seed::missing_seed_claim(input, cluster) else { return };
+    if missing_volumes::is_missing(input, &claim) {
+        return;
+    }
+    let restore_help = lost_claims::rebind_help(input, std::slice::from_ref(&claim), "this PVC")
+        .unwrap_or_else(|| "restore the PVC and bind it to its original volume".to_owned());
+    found.block(
+        &claim,
+        Rule::StaleClaim,
+        format!(
+            "the PVC does not exist. The first {} would start empty and bootstrap a new cluster, although data from \
+             the old cluster remains on {}",
+            cluster.seed_pool().map_or("member", |pool| pool.title),
+            summarize_names(&kept)
+        ),
+        format!("{restore_help}. Alternatively, delete all PVCs of the cluster if you do not need their data"),
+    );
+}

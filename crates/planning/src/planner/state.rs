@@ -1,0 +1,306 @@
+//! Computes the inventory (the stack's saved state), and the live objects and database IDs that a plan depends on.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tsinfra_model::backup::task::{BackupTask, RestoreTarget};
+use tsinfra_model::inventory::{Inventory, InventoryItem};
+use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, ObjectKey};
+use tsinfra_model::names;
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::plan::selection::ObjectOwners;
+use tsinfra_model::plan::snapshot::ObjectSnapshot;
+use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
+use tsinfra_model::plan::{Plan, PlanPurpose};
+use tsinfra_model::stack::Stack;
+use tsinfra_model::stack::addresses::ResourceAddress;
+
+use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
+use crate::planner::facts::databases::{database, replication};
+use crate::planner::facts::membership::dead_member::DeadMember;
+use crate::planner::facts::membership::deleted_members;
+use crate::planner::facts::membership::members::online_settings;
+use crate::planner::facts::objects::ownership::{
+    is_managed_or_labeled, {self},
+};
+use crate::planner::facts::storage::{retained_data, stranded};
+use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::fixed_settings;
+
+/// Builds the inventory (the saved state) to write before the first step. It lists owned objects and those that the plan creates.
+///
+/// Objects to delete stay listed, and marked, until they no longer exist. Pending changes are not marked as applied. A partial
+/// plan records no planned changes for the resources that it excludes.
+pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inventory {
+    let mut inventory = current(input);
+    if plan.purpose == PlanPurpose::Apply && plan.selection.is_none() {
+        inventory.names = input.naming.current.clone();
+        inventory.inputs.clear();
+    }
+    if plan.purpose == PlanPurpose::Apply {
+        inventory.inputs.extend(input.stack.inputs.set.iter().cloned());
+    }
+    inventory.items = refresh_items(input, inventory.items);
+    for step in plan.steps.values() {
+        // Changing the reclaim policy of a provisioned volume does not make the stack its owner.
+        let is_policy = matches!(step.action, Action::SetReclaim { .. });
+        let Some(object) = step.action.object().filter(|it| it.kind.is_ownable() && !is_policy)
+        else {
+            continue;
+        };
+        let item = inventory.items.entry(object.clone()).or_default();
+        match step.action {
+            Action::Create { .. } | Action::Update { .. } | Action::Scale { .. } => {
+                item.applied.clear();
+            }
+            Action::Delete { .. }
+            | Action::DeleteEmptySet { .. }
+            | Action::Purge { .. }
+            | Action::Orphan { .. } => {
+                item.is_deleting = true;
+            }
+            Action::Hold { .. }
+            | Action::SetReclaim { .. }
+            | Action::Reserve { .. }
+            | Action::ForceDeletePod { .. }
+            | Action::Relabel { .. }
+            | Action::TakeOver { .. }
+            | Action::Execute { .. }
+            | Action::ResumeJob { .. }
+            | Action::DeleteCompletedJob { .. }
+            | Action::Expand { .. }
+            | Action::Identify { .. }
+            | Action::Restart { .. }
+            | Action::Backup(_)
+            | Action::Await => {}
+        }
+    }
+    prune_deleted(input, &mut inventory);
+    let objects = plan.steps.values().filter_map(|step| step.action.object());
+    let targeted: BTreeSet<&str> =
+        objects.filter_map(|key| parts.get(key)?.cluster.as_deref()).collect();
+    let is_targeted = |name: &str| {
+        plan.selection.is_none() || targeted.contains(input.stack.cluster_address(name).name())
+    };
+    for (cluster, members) in deleted_members::deleted_by_plan(input, plan) {
+        inventory.clusters.entry(cluster.to_owned()).or_default().deleted_members.extend(members);
+    }
+    for (name, cluster) in input.desired.clusters.iter().filter(|(name, _)| is_targeted(name)) {
+        let entry = inventory.clusters.entry(name.clone()).or_default();
+        entry.protect = cluster.protect;
+        entry.is_taking_over = false;
+        if plan.purpose == PlanPurpose::Apply {
+            fixed_settings::store_in_inventory(input, name, entry);
+            // A partial plan may create the members without the restore, which then stays due.
+            match cluster_restore(input, name) {
+                ClusterRestore::Due(..) => drop(entry.restoring.insert(String::new())),
+                ClusterRestore::Abandoned { is_confirmed: false } => {}
+                ClusterRestore::Abandoned { .. } | ClusterRestore::None => {
+                    entry.restoring.remove("");
+                }
+            }
+        }
+    }
+    note_temporary_settings(&plan.steps, &mut inventory);
+    note_online_settings(input, plan, &mut inventory);
+    store_database_ids(input, &mut inventory);
+    note_unclean_stops(input, &mut inventory);
+    inventory
+}
+
+/// Records the databases that the plan starts to restore, so that a later plan can continue them.
+pub fn with_restores(plan: &Plan, mut inventory: Inventory) -> Inventory {
+    let overwrites = plan.backup_actions().any(|(_, it)| {
+        matches!(it.task, BackupTask::Select { target: RestoreTarget::Existing, .. })
+    });
+    for (cluster, database, _) in plan.restores() {
+        let restoring = &mut inventory.clusters.entry(cluster.to_owned()).or_default().restoring;
+        // A recorded restore continues without consent, and drops the tables that its backup lacks.
+        match overwrites {
+            true => restoring.remove(database),
+            false => restoring.insert(database.to_owned()),
+        };
+    }
+    inventory
+}
+
+/// Records the settings that the plan sends to running members, as unconfirmed.
+fn note_online_settings(input: &PlanInput<'_>, plan: &Plan, inventory: &mut Inventory) {
+    for (name, cluster) in &input.desired.clusters {
+        let Some(entry) = inventory.clusters.get_mut(name) else { continue };
+        for pool in &cluster.pools {
+            for (key, pod) in input.observed.pods_of(&pool.stateful_set) {
+                if plan.steps.contains_key(&StepName::SetOnline(name, &key.name).into()) {
+                    let sent = online_settings::pending(input, pool, pod);
+                    entry.online_settings.extend(sent.map(|it| (key.name.clone(), it)));
+                }
+            }
+        }
+    }
+}
+
+/// Records in the state which database settings `steps` change temporarily, so that a later plan can restore them.
+pub fn note_temporary_settings(steps: &BTreeMap<StepId, Step>, inventory: &mut Inventory) {
+    for (name, entry) in &mut inventory.clusters {
+        entry.is_migration_limited |= steps.contains_key(&StepName::LimitMigration(name).into());
+        entry.is_wal_size_lowered |= steps.contains_key(&StepName::RollWal(name).into());
+    }
+}
+
+/// Lists the new PVCs that replace the ones that a killed `vacate` deleted. Returns true if there were any.
+pub fn note_recreated_claims(input: &PlanInput<'_>, inventory: &mut Inventory) -> bool {
+    let mut has_changed = false;
+    for (key, item) in inventory.items.iter_mut().filter(|(_, item)| item.is_deleting) {
+        if let Some(live) = input.observed.objects.get(key)
+            && key.kind == Kind::PersistentVolumeClaim
+            && live.uid() != item.uid
+            && live.label(LABEL_STACK) == Some(&input.stack.name)
+        {
+            item.update_from_live(live.uid(), live.is_terminating());
+            has_changed = true;
+        }
+    }
+    has_changed
+}
+
+/// Marks the listed objects that `steps` delete, so that a later plan does not report their deletion as drift.
+pub fn note_deletions(steps: &BTreeMap<StepId, Step>, inventory: &mut Inventory) {
+    for step in steps.values() {
+        if let Action::Delete { object, .. } = &step.action
+            && let Some(item) = inventory.items.get_mut(object)
+        {
+            item.is_deleting = true;
+        }
+    }
+}
+
+/// Returns the saved state, updated to match the live objects and without any planned change. Deleted objects are removed, and
+/// existing objects are listed by UID.
+pub fn refreshed(input: &PlanInput<'_>) -> Inventory {
+    let mut inventory = current(input);
+    inventory.items = refresh_items(input, inventory.items);
+    inventory.items.retain(|key, item| {
+        input.observed.objects.get(key).is_none_or(|live| live.uid() == item.uid)
+    });
+    prune_deleted(input, &mut inventory);
+    store_database_ids(input, &mut inventory);
+    note_unclean_stops(input, &mut inventory);
+    inventory
+}
+
+/// Returns the saved state, with the resource names found on live objects. The state is empty before the first apply.
+pub fn current(input: &PlanInput<'_>) -> Inventory {
+    let stack = input.stack;
+    let found = input.observed.inventory.clone();
+    let mut inventory = found.unwrap_or_else(|| Inventory::new(&stack.name, &stack.namespace));
+    inventory.names = input.naming.previous.clone();
+    inventory.pools = stack.names.clone();
+    let stranded = stranded::volumes(input).into_iter().filter(|it| it.has_data(input));
+    inventory.stranded_volumes = stranded.map(|it| it.key.name.clone()).collect();
+    inventory
+}
+
+/// Updates the object list in the saved state: removes deleted objects and adds live ones. A PVC deleted outside tsinfra stays
+/// listed while its volume holds data, because nothing else shows that the PVC's member is not new.
+fn refresh_items(
+    input: &PlanInput<'_>,
+    mut entries: BTreeMap<ObjectKey, InventoryItem>,
+) -> BTreeMap<ObjectKey, InventoryItem> {
+    entries.retain(|key, item| match input.observed.objects.get(key) {
+        Some(live) => !item.released || still_has_stack_label(input, live, item),
+        None => retained_data::stays_in_state(input, key, item),
+    });
+    for (key, live) in ownership::owned(input) {
+        let item = entries.entry(key.clone()).or_default();
+        // The old UID is the only evidence that a member has lost its volume and must be replaced.
+        let is_recreated =
+            (item.recreated || item.uid != live.uid()) && awaits_replacement(input, key);
+        item.update_from_live(live.uid(), live.is_terminating());
+        item.recreated = is_recreated;
+        if let Some(object) = input.desired.objects.get(key)
+            && object.changed_fields(live).is_empty()
+        {
+            item.mark_applied(&object.manifest);
+        }
+    }
+    entries
+}
+
+/// True if a PVC's member has new, empty volumes, and this plan does not replace the member.
+fn awaits_replacement(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
+    let owner = input.stack.names.owner_of_claim(claim);
+    let member = owner.and_then(|(set, it)| DeadMember::from_pod(input, names::pod(&set, it)));
+    member
+        .is_some_and(|member| member.has_new_volumes(input) && !input.is_declared_lost(&member.pod))
+}
+
+/// True if an object that `forget` released still has the stack's label. The saved state then overrides that label.
+fn still_has_stack_label(input: &PlanInput<'_>, live: &LiveObject, item: &InventoryItem) -> bool {
+    live.uid() == item.uid && live.label(LABEL_STACK) == Some(&input.stack.name)
+}
+
+/// Stores the observed ID of each database that has no ID in the inventory yet.
+pub fn store_database_ids(input: &PlanInput<'_>, inventory: &mut Inventory) {
+    for (name, entry) in &mut inventory.clusters {
+        if let Some(id) = database::reported_id(input.observed, name)
+            && entry.cluster_id.is_empty()
+        {
+            id.clone_into(&mut entry.cluster_id);
+        }
+    }
+}
+
+/// Records in the state which members stopped uncleanly, according to pod status. A pod restart would erase that status.
+pub fn note_unclean_stops(input: &PlanInput<'_>, inventory: &mut Inventory) {
+    for (name, entry) in &mut inventory.clusters {
+        if let Some(cluster) = input.desired.clusters.get(name) {
+            entry.unclean_stops = replication::unclean_stops(input.observed, &cluster.database);
+        }
+    }
+}
+
+/// Removes clusters that have neither a StatefulSet nor a PVC, so that a new cluster of that name can have a new ID. Also removes
+/// the recorded names of deleted clusters, pools and tiers.
+fn prune_deleted(input: &PlanInput<'_>, inventory: &mut Inventory) {
+    let remaining: BTreeSet<&str> = ownership::remaining_clusters(input).collect();
+    inventory.clusters.retain(|name, _| remaining.contains(name.as_str()));
+    let tiers: BTreeSet<&str> =
+        ownership::owned(input).filter_map(|(_, live)| live.label(LABEL_TIER)).collect();
+    let is_kept = |name: &str| remaining.contains(name) || input.stack.clusters.contains_key(name);
+    inventory.pools.retain_clusters(is_kept);
+    inventory.names.retain(|original| match original {
+        ResourceAddress::Cluster(name) | ResourceAddress::Pool(name, _) => is_kept(name),
+        ResourceAddress::Tier(name) => {
+            tiers.contains(name.as_str()) || input.stack.storage.contains_key(name)
+        }
+    });
+}
+
+/// The database IDs in the inventory, by cluster name.
+pub fn database_ids(observed: &Observed) -> BTreeMap<String, String> {
+    let clusters = observed.inventory.iter().flat_map(|inventory| &inventory.clusters);
+    let with_id = clusters.filter(|(_, cluster)| !cluster.cluster_id.is_empty());
+    with_id.map(|(name, cluster)| (name.clone(), cluster.cluster_id.clone())).collect()
+}
+
+/// Snapshots the live objects that a plan depends on: the stack's own objects, its namespace, the StorageClasses of its tiers and
+/// the volumes of its PVCs.
+pub fn objects(stack: &Stack, observed: &Observed) -> BTreeMap<ObjectKey, ObjectSnapshot> {
+    let classes: BTreeSet<String> =
+        stack.storage.values().map(|tier| stack.storage_class(tier)).collect();
+    // A released object must not appear to be newly created.
+    let ours =
+        |key: &ObjectKey, live: &LiveObject| is_managed_or_labeled(stack, observed, key, live);
+    let claims = observed.of_kind(Kind::PersistentVolumeClaim);
+    let volumes: BTreeSet<&str> = claims
+        .filter(|(key, claim)| ours(key, claim))
+        .filter_map(|(_, claim)| claim.as_claim().volume_name())
+        .collect();
+    let is_relevant = |key: &ObjectKey, live: &LiveObject| match key.kind {
+        Kind::Namespace => key.name == stack.namespace,
+        Kind::StorageClass => classes.contains(&key.name) || ours(key, live),
+        Kind::PersistentVolume => volumes.contains(key.name.as_str()) || ours(key, live),
+        kind => kind.is_managed() && ours(key, live),
+    };
+    let relied_on = observed.objects.iter().filter(|(key, live)| is_relevant(key, live));
+    relied_on.map(|(key, live)| (key.clone(), ObjectSnapshot::new(key, live))).collect()
+}

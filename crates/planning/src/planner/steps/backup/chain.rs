@@ -1,0 +1,101 @@
+//! A sequence of backup steps, from the start of their Jobs to the deletion of those Jobs.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::backup::job::{DEADLINE_SECONDS, inherited_spec};
+use tsinfra_model::backup::task::{BackupAction, BackupTask, JobPlacement};
+use tsinfra_model::k8s::views::StatefulSetView;
+use tsinfra_model::plan::step::{Action, Risk, Step, StepId, StepName};
+use tsinfra_model::stack::Repository;
+use tsinfra_model::wording::summarize_names;
+
+use crate::desired::DesiredCluster;
+use crate::desired::pod::images;
+use crate::planner::draft::PlanDraft;
+use crate::planner::input::PlanInput;
+
+pub struct TaskChain<'a> {
+    /// The address of the backup, or of the restored cluster.
+    address: String,
+    cluster: &'a DesiredCluster,
+    repository: Repository,
+    after: BTreeSet<StepId>,
+}
+
+impl<'a> TaskChain<'a> {
+    /// Adds the step that starts the Jobs: one beside each of `members`, or a single one if there are none.
+    pub fn open(
+        (input, plan): (&PlanInput<'_>, &mut PlanDraft),
+        (address, cluster): (String, &'a DesiredCluster),
+        (repository, create): (&Repository, bool),
+        members: Vec<String>,
+        after: BTreeSet<StepId>,
+    ) -> Self {
+        let repository = Repository {
+            image: images::resolve(input.stack, &repository.image),
+            ..repository.clone()
+        };
+        let names: Vec<&str> = members.iter().map(String::as_str).collect();
+        let beside = if names.is_empty() {
+            String::new()
+        } else {
+            format!(" beside {}", summarize_names(&names))
+        };
+        let title = format!("start restic{beside}, and open {}", repository.title());
+        let jobs = match members.is_empty() {
+            false => JobPlacement::Members(members),
+            // The files in a PVC belong to the members' user.
+            true => {
+                let pool = cluster.pools.iter().find(|it| it.role.stores_data());
+                let set = pool.and_then(|it| input.desired.objects.get(&it.stateful_set));
+                JobPlacement::Anywhere(inherited_spec(set.map_or(&serde_json::Value::Null, |it| {
+                    StatefulSetView(&it.manifest).template().0
+                })))
+            }
+        };
+        let mut chain = Self { address, cluster, repository, after };
+        chain.then(plan, BackupTask::Open { jobs, create }, title, "restic runs in Jobs");
+        chain
+    }
+
+    pub fn then(
+        &mut self,
+        plan: &mut PlanDraft,
+        task: BackupTask,
+        title: impl Into<String>,
+        because: &str,
+    ) -> StepId {
+        self.then_with_risk(plan, task, (title.into(), because), Risk::None)
+    }
+
+    pub fn then_with_risk(
+        &mut self,
+        plan: &mut PlanDraft,
+        task: BackupTask,
+        (title, because): (String, &str),
+        risk: Risk,
+    ) -> StepId {
+        let name = StepName::Backup(&self.address, task.word());
+        let action = BackupAction {
+            database: self.cluster.database.clone(),
+            repository: self.repository.clone(),
+            task,
+        };
+        let step = Step::immediate(
+            Action::Backup(Box::new(action)),
+            title,
+            because,
+            std::mem::take(&mut self.after),
+            DEADLINE_SECONDS,
+        );
+        let id = plan.add_step(name, Step { risk, ..step });
+        self.after = [id.clone()].into();
+        id
+    }
+
+    /// Adds the last step. `backup` names the `[backup.NAME]` whose list of backups the step saves.
+    pub fn close(mut self, plan: &mut PlanDraft, backup: Option<&str>) -> StepId {
+        let task = BackupTask::Close { name: backup.map(str::to_owned) };
+        self.then(plan, task, "stop restic", "a finished pod would keep a PVC from being deleted")
+    }
+}

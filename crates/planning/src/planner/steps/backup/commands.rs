@@ -1,0 +1,78 @@
+//! Plans the backup commands. Their plans ignore all other differences from the stack.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tsinfra_model::backup::task::BackupTask;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::StepId;
+use tsinfra_model::stack::BackupRequest;
+
+use super::chain::TaskChain;
+use super::{create, restore};
+use crate::planner::draft::PlanDraft;
+use crate::planner::input::PlanInput;
+
+pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupRequest) {
+    let names = match request {
+        BackupRequest::Create(names) | BackupRequest::List(names) => names.as_slice(),
+        BackupRequest::Record { backup, .. } => std::slice::from_ref(backup),
+        BackupRequest::Restore { cluster, source, part } => {
+            let is_named = |name: &str| input.stack.cluster_address(name).name() == cluster;
+            for (_, desired) in input.desired.clusters.iter().filter(|(name, _)| is_named(name)) {
+                restore::database(input, plan, desired, source, part);
+            }
+            return;
+        }
+    };
+    // The backups of one cluster use the same Jobs, and those in one repository would lock each other out of retention.
+    let mut last: BTreeMap<String, StepId> = BTreeMap::new();
+    for backup in names.iter().filter_map(|name| input.stack.backups.get(name)) {
+        let Some(cluster) = input.desired.clusters.get(&backup.cluster) else { continue };
+        let shared = [backup.cluster.clone(), backup.repository.title()];
+        let after: BTreeSet<StepId> =
+            shared.iter().filter_map(|it| last.get(it).cloned()).collect();
+        let end = if let BackupRequest::Create(_) = request {
+            match create::exporting_members(input, cluster) {
+                Ok(members) => create::steps(input, plan, (backup, cluster), members, after),
+                Err(why) => {
+                    let reason = format!(
+                        "{} cannot be backed up now: {why}",
+                        input.stack.cluster_address(&backup.cluster)
+                    );
+                    plan.findings.block(
+                        backup.address(),
+                        Rule::Backup,
+                        reason,
+                        "run `tsinfra status STACK` for the next step",
+                    );
+                    continue;
+                }
+            }
+        } else {
+            let mut chain = TaskChain::open(
+                (input, plan),
+                (backup.address(), cluster),
+                (&backup.repository, false),
+                Vec::new(),
+                after,
+            );
+            if let BackupRequest::Record { id, seconds, .. } = request {
+                chain.then(
+                    plan,
+                    BackupTask::Check,
+                    "read and verify all data in the repository",
+                    "a restore reads only one backup",
+                );
+                let record = BackupTask::Record { id: id.clone(), seconds: *seconds };
+                chain.then(
+                    plan,
+                    record,
+                    format!("record backup {id} as verified"),
+                    "the drill has restored it",
+                );
+            }
+            chain.close(plan, Some(&backup.name))
+        };
+        last.extend(shared.map(|it| (it, end.clone())));
+    }
+}

@@ -1,0 +1,147 @@
+//! Plans one backup: the cut, the upload, the manifest and retention.
+
+use std::collections::BTreeSet;
+
+use db_engine::drivers::driver;
+use db_engine::engine::host;
+use tsinfra_model::backup::catalog::BackupSummary;
+use tsinfra_model::backup::task::BackupTask;
+use tsinfra_model::backup::{cache, retention};
+use tsinfra_model::plan::step::{Risk, StepId};
+use tsinfra_model::stack::{BackupSpec, RequestedOperation};
+use tsinfra_model::wording::{count, summarize_names};
+
+use super::chain::TaskChain;
+use crate::desired::DesiredCluster;
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::replication::unrepaired;
+use crate::planner::input::PlanInput;
+
+/// Returns the pods of the members that store data, or why they cannot all be used now.
+pub fn running_members(
+    input: &PlanInput<'_>,
+    cluster: &DesiredCluster,
+) -> Result<Vec<String>, String> {
+    let name = &cluster.database.cluster;
+    let topology =
+        input.observed.topology(name).ok_or("the database is not running, or does not respond")?;
+    let pools = cluster.pools.iter().filter(|pool| pool.role.stores_data());
+    let declared: BTreeSet<&String> = pools.flat_map(|pool| &pool.addresses).collect();
+    // The stack may have removed a member that still holds data.
+    let members = topology
+        .members
+        .iter()
+        .filter(|(address, it)| declared.contains(address) || it.regions > 0);
+    let members =
+        members.map(|(address, _)| topology.running(address).map(|_| host(address).to_owned()));
+    let members = members.collect::<Result<Vec<String>, String>>()?;
+    if members.is_empty() { Err("no member stores data".to_owned()) } else { Ok(members) }
+}
+
+/// Like [`running_members`], and also requires that the cluster's data is complete and at rest.
+pub fn exporting_members(
+    input: &PlanInput<'_>,
+    cluster: &DesiredCluster,
+) -> Result<Vec<String>, String> {
+    let (name, members) = (&cluster.database.cluster, running_members(input, cluster)?);
+    let state = input.observed.inventory.as_ref().and_then(|it| it.clusters.get(name));
+    if state.is_some_and(|it| it.restoring.contains("")) {
+        return Err("the cluster's restore is not complete".to_owned());
+    }
+    let copies_files = driver(cluster.database.engine).info().replication.is_some();
+    input
+        .observed
+        .topology(name)
+        .and_then(|it| it.busy_reason())
+        .filter(|_| copies_files)
+        .map_or(Ok(members), Err)
+}
+
+/// Adds the steps of a backup, and returns the last one.
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (backup, cluster): (&BackupSpec, &DesiredCluster),
+    members: Vec<String>,
+    after: BTreeSet<StepId>,
+) -> StepId {
+    let (address, suspect) = (
+        input.stack.cluster_address(&backup.cluster),
+        unrepaired(input.observed, &cluster.database),
+    );
+    let mut chain = TaskChain::open(
+        (input, plan),
+        (backup.address(), cluster),
+        (&backup.repository, true),
+        members,
+        after,
+    );
+    let survey = BackupTask::Survey { name: backup.name.clone() };
+    chain.then(
+        plan,
+        survey,
+        format!("read the definitions and fingerprints of {address}"),
+        "a restore is compared with them",
+    );
+    let cut = BackupTask::Cut { every_replica: !suspect.is_empty() };
+    chain.then(
+        plan,
+        cut,
+        "export the data on each member, with the stack lock",
+        "the files must not change during the upload",
+    );
+    chain.then(
+        plan,
+        BackupTask::Upload,
+        "upload the files, and read the fingerprints again",
+        "clients may write during the cut",
+    );
+    chain.then(
+        plan,
+        BackupTask::Commit,
+        "write the manifest",
+        "a backup exists only with its manifest",
+    );
+    // Only `tsinfra backup` deletes backups. Before a risky step, the older ones are the most valuable.
+    if matches!(input.stack.requested, RequestedOperation::Backup { .. }) {
+        expire(input, plan, backup, &mut chain);
+    }
+    if !suspect.is_empty() {
+        let names: Vec<&str> = suspect.iter().map(String::as_str).collect();
+        plan.findings.note(format!(
+            "{} stopped uncleanly, so the backup includes every replica, and a restore checks only that no row is missing. \
+             To avoid this, run `tsinfra repair STACK` first.",
+            summarize_names(&names)
+        ));
+    }
+    let omissions =
+        driver(cluster.database.engine).info().backups.map(|it| it.omissions()).unwrap_or_default();
+    plan.findings.note(format!("Backups of {address} do not contain: {}.", omissions.join("; ")));
+    chain.close(plan, Some(&backup.name))
+}
+
+fn expire(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    backup: &BackupSpec,
+    chain: &mut TaskChain<'_>,
+) {
+    let mut backups = cache::read_current(input.stack, input.observed, backup);
+    backups.push(BackupSummary { time: input.observed.time, ..BackupSummary::default() });
+    let ids = retention::expired(&backups, backup.keep);
+    let names: Vec<&str> = ids.iter().map(String::as_str).collect();
+    let (title, risk) = match names.len() {
+        0 => ("delete the files of old failed backups, if any".to_owned(), Risk::None),
+        expired => (
+            format!("delete {}: {}", count(expired, "expired backup"), names.join(", ")),
+            Risk::Deletes,
+        ),
+    };
+    let because = format!("`keep` of {} does not cover them", backup.address());
+    chain.then_with_risk(
+        plan,
+        BackupTask::Expire { ids, keep: backup.keep },
+        (title, &because),
+        risk,
+    );
+}

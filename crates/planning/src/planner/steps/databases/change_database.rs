@@ -1,0 +1,206 @@
+//! Plans the statements that make a database match its stack, such as changes to voters and databases. They run one at a time,
+//! after new members have joined and before any member is removed.
+//!
+//! A password change runs first. Starting members get the new password, and the TDengine image exits if the database rejects it.
+
+use std::collections::BTreeSet;
+
+use db_engine::database_change::{DatabaseChange, DatabaseCondition, SPLIT};
+use db_engine::drivers::driver;
+use db_engine::engine::{Login, host};
+use db_engine::statement::HIDDEN;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
+use tsinfra_model::stack::Cluster;
+
+use crate::desired::{DesiredCluster, DesiredPool, members};
+use crate::planner::draft::{PlanDraft, create_id};
+use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::{database, database_consents};
+use crate::planner::rules::{self};
+use crate::planner::steps::restart::handover;
+use crate::planner::steps::waits;
+use crate::planner::timeouts::{IDLE_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
+
+/// The timeout for one change. The longest measured change took 45 s on a nearly empty database, but adding replicas copies all
+/// data.
+const CHANGE_SECONDS: u64 = 4 * 3600;
+
+const PASSWORD: &str = "password";
+
+/// Adds a step for each pending database change, and refuses unsupported changes. Adds no steps if the database does not respond.
+/// Every step runs after the steps in `after`, except the one that sets the split size.
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+    mut after: BTreeSet<StepId>,
+) {
+    let Some(declared) = input.stack.clusters.get(name) else { return };
+    let Some(pool) = cluster.seed_pool() else { return };
+    let seeds: Vec<String> = (0..pool.replicas())
+        .map(|it| members::address(input.stack, &pool.stateful_set.name, it))
+        .collect();
+    let Some(topology) = database::expected_topology(input, &plan.changes, (name, cluster), &seeds)
+    else {
+        return plan.findings.merge(database::report_unreachable(input, declared));
+    };
+    plan.findings.merge(database::report_undeclared(input, declared, &topology));
+    let spec = members::spec(input.stack, declared);
+    plan.findings.merge(database::warn(input, declared, (&spec, &topology)));
+    let due = driver(declared.engine).pending_changes(&spec, &seeds, &topology);
+    let from_secrets = || rules::databases::secret_settings::pending_changes(declared, &topology);
+    let changes = match due.and_then(|changes| Ok([changes, from_secrets()?].concat())) {
+        Ok(changes) => changes,
+        Err(refused) => {
+            let address = input.stack.cluster_address(name);
+            refused
+                .into_iter()
+                .for_each(|it| plan.findings.block(&address, Rule::Database, it.reason, it.help));
+            return;
+        }
+    };
+    plan.findings.merge(database_consents::check(input, declared, (&topology, &changes)));
+    let (changes, deferred) =
+        database::defer_unsafe_changes(input, &plan.changes, (name, cluster), &topology, changes);
+    plan.findings.merge(deferred);
+    let (splits, changes): (Vec<_>, Vec<_>) = changes.into_iter().partition(|it| it.name == SPLIT);
+    for change in splits {
+        // Changing the size does not disturb running replica moves.
+        let expects =
+            vec![Expect::OnlyMoves { object: pool.stateful_set.clone(), cluster: name.to_owned() }];
+        if let Some(step) = step(input, cluster, (name, pool), change, [login_id(name)].into()) {
+            plan.add_statement(name, SPLIT, Step { expects, ..step });
+        }
+    }
+    if !changes.is_empty() {
+        after = waits::wait_idle(input, plan, (name, ""), IDLE_TIMEOUT_SECONDS, after);
+    }
+    for change in changes {
+        let change_name = change.name.clone();
+        let is_loss =
+            database_consents::deletes_rows(declared.engine, &topology, &change.condition);
+        let Some(mut step) = step(input, cluster, (name, pool), change, after.clone()) else {
+            continue;
+        };
+        if is_loss {
+            step.risk = Risk::Deletes;
+        }
+        after = [plan.add_statement(name, &change_name, step)].into();
+    }
+}
+
+/// Builds the step that applies a database change to its member, or else to `pool`. `None` if a pod to restart is missing.
+pub fn step(
+    input: &PlanInput<'_>,
+    cluster: &DesiredCluster,
+    (name, pool): (&str, &DesiredPool),
+    change: DatabaseChange,
+    after: BTreeSet<StepId>,
+) -> Option<Step> {
+    let pod_key = |address: &String| ObjectKey {
+        kind: Kind::Pod,
+        name: host(address).to_owned(),
+        ..pool.stateful_set.clone()
+    };
+    let subject = change.member.as_ref().map_or_else(|| pool.stateful_set.clone(), pod_key);
+    let expects = vec![Expect::Idle { object: subject.clone(), cluster: name.to_owned() }];
+    let action = match change.statement {
+        Some(statement) => {
+            Action::Execute { member: subject, database: cluster.database.clone(), statement }
+        }
+        None => {
+            let pod = input.observed.objects.get(&subject)?;
+            handover::restart_in_pod(input, name, (&subject, pod))?
+        }
+    };
+    let is_quick = matches!(
+        change.condition,
+        DatabaseCondition::Idle
+            | DatabaseCondition::PasswordSet
+            | DatabaseCondition::SettingApplied { .. }
+            | DatabaseCondition::OptionsSet { .. }
+            | DatabaseCondition::DurabilitySet { .. }
+            | DatabaseCondition::SplitSize { .. }
+            | DatabaseCondition::GroupCount { .. }
+            | DatabaseCondition::ReadOnly { .. }
+    );
+    let until = Until::Database { cluster: name.to_owned(), fact: change.condition };
+    // If the restarted member becomes leader again, the next plan restarts it once more.
+    let timeout = match action {
+        Action::Restart { .. } => pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS,
+        _ if is_quick => JOIN_TIMEOUT_SECONDS,
+        _ => CHANGE_SECONDS,
+    };
+    let step = Step::immediate(action, change.title, change.reason, after, timeout);
+    Some(Step { expects, until, ..step })
+}
+
+/// A dependency on the step that sets the split size, if planned. Pool changes wait for that step, because it is planned only
+/// while new members are pending. If they started first, an interrupted apply would never split the data.
+pub fn split_id(cluster: &str) -> StepId {
+    StepId::from(StepName::Execute(cluster, SPLIT)).if_planned()
+}
+
+/// A dependency on the step that changes the database password, if planned. All restarts and joins wait for that step.
+pub fn login_id(cluster: &str) -> StepId {
+    StepId::from(StepName::Execute(cluster, PASSWORD)).if_planned()
+}
+
+/// Adds the password step if needed, or notes that the cluster uses the default password.
+pub fn add_password_step(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    name: &str,
+    cluster: &DesiredCluster,
+) {
+    let Some(declared) = input.stack.clusters.get(name) else { return };
+    let Some(topology) = input.observed.topology(name) else {
+        return;
+    };
+    let change = match &declared.credentials {
+        None => {
+            return plan
+                .findings
+                .merge(rules::databases::login::note_default_password(input, declared));
+        }
+        Some(secret) => password_change(input, declared, secret, topology.login),
+    };
+    let Some((change, pool)) = change.zip(cluster.seed_pool()) else { return };
+    let secret = members::password::key(input.stack, declared);
+    let after = secret.iter().map(|key| create_id(key).if_planned()).collect();
+    let step = step(input, cluster, (name, pool), change, after);
+    // The password is set even if the database is busy, because members may need it to recover.
+    let step = step.map(|step| Step { expects: Vec::new(), ..step });
+    if let Some(step) = step {
+        plan.add_statement(name, PASSWORD, step);
+    }
+}
+
+/// Returns the change that sets the database password, or `None` if the declared password is active.
+fn password_change(
+    input: &PlanInput<'_>,
+    cluster: &Cluster,
+    secret: &str,
+    login: Login,
+) -> Option<DatabaseChange> {
+    let valid = match login {
+        Login::Declared => return None,
+        Login::Previous => "the previous password",
+        Login::VendorDefault => "the default password",
+    };
+    let statement = driver(cluster.engine).set_password(HIDDEN)?;
+    let (user, _) = driver(cluster.engine).info().default_login;
+    Some(DatabaseChange {
+        name: PASSWORD.to_owned(),
+        title: format!(
+            "change the password of `{user}` ({valid} is still active): `{}`",
+            statement.text
+        ),
+        reason: format!("Secret/{}/{secret} contains a different password", input.stack.namespace),
+        member: None,
+        statement: Some(statement),
+        condition: DatabaseCondition::PasswordSet,
+    })
+}

@@ -1,0 +1,89 @@
+//! Clears stalled replication: one step lowers the size of WAL files for a moment, and the next step restores it.
+
+use std::collections::BTreeSet;
+
+use db_engine::drivers::driver;
+use db_engine::engine::{Topology, host};
+use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
+
+use crate::desired::DesiredCluster;
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::replication::{Lag, lag};
+use crate::planner::input::PlanInput;
+use crate::planner::steps::databases::change_database;
+
+/// How long the WAL file size stays lowered, in seconds. IoTDB 2.0.1-beta resumed stalled replication within 3 s.
+const LOWERED_SECONDS: u64 = 5;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Phase {
+    Lower,
+    Restore,
+}
+
+/// If replication is stalled, adds steps that lower the WAL file size and then restore it. If an interrupted apply left the size
+/// lowered, only restores it. Returns the steps in order.
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    name: &str,
+    cluster: &DesiredCluster,
+) -> Option<Vec<StepId>> {
+    let declared = input.stack.clusters.get(name)?;
+    let engine = driver(declared.engine).info().replication?;
+    let Lag { stalled, stalled_senders, .. } =
+        lag(input.observed, &cluster.database).unwrap_or_default();
+    let entry = input.observed.inventory.as_ref().and_then(|it| it.clusters.get(name));
+    let is_lowered = entry.is_some_and(|it| it.is_wal_size_lowered);
+    let topology = input.observed.topology(name)?;
+    if stalled.is_empty() && !(is_lowered && topology.all_running()) {
+        return None;
+    }
+    let pool = cluster.pools.iter().find(|pool| pool.role.stores_data())?;
+    if let Some(link) = stalled.first() {
+        plan.findings.note_for([&pool.stateful_set], format!("Replication is stalled: {link}."));
+    }
+    let members = recipients(topology, &stalled_senders, is_lowered);
+    let mut ids: Vec<StepId> = Vec::new();
+    let phases =
+        if stalled.is_empty() { &[Phase::Restore][..] } else { &[Phase::Lower, Phase::Restore] };
+    for phase in phases {
+        for member in &members {
+            let [lower, restore] = engine.clear_stall(&declared.settings, *member);
+            let mut change = if *phase == Phase::Lower { lower } else { restore };
+            // A member is down, so these steps must not depend on another query of the database.
+            change.statement = Some(topology.with_ids(&change.statement?).ok()?);
+            let after = ids.last().into_iter().cloned().collect();
+            let step = change_database::step(input, cluster, (name, pool), change, after)?;
+            // The last step of a phase has the phase's id and its wait.
+            let (id, until) = match (phase, member.filter(|_| Some(member) != members.last())) {
+                (Phase::Lower, Some(it)) => (StepName::RollWalOn(name, host(it)), Until::Accepted),
+                (Phase::Restore, Some(it)) => {
+                    (StepName::ResetWalOn(name, host(it)), Until::Accepted)
+                }
+                (Phase::Lower, None) => {
+                    (StepName::RollWal(name), Until::Elapsed { seconds: LOWERED_SECONDS })
+                }
+                (Phase::Restore, None) => (StepName::ResetWal(name), step.until.clone()),
+            };
+            ids.push(plan.add_step(id, Step { expects: Vec::new(), until, ..step }));
+        }
+    }
+    Some(ids)
+}
+
+/// The members whose WAL file size to change. `None` means one statement for all, which IoTDB rejects while a member is down.
+/// After an interrupted apply, the list includes every running data member, because its size may still be lowered.
+fn recipients<'a>(
+    topology: &'a Topology,
+    stalled: &'a BTreeSet<String>,
+    is_lowered: bool,
+) -> Vec<Option<&'a str>> {
+    if topology.all_running() {
+        return vec![None];
+    }
+    let holders = topology.data_groups.values().flat_map(|group| &group.holders);
+    let lowered = holders.filter(|address| is_lowered && topology.running(address).is_ok());
+    let all: BTreeSet<&str> = stalled.iter().chain(lowered).map(String::as_str).collect();
+    all.into_iter().map(Some).collect()
+}

@@ -1,0 +1,117 @@
+//! Keeps clients away from a database until it has its password.
+//!
+//! A new IoTDB cluster starts with the vendor's default password, so its password is set once its members have joined. The client
+//! Service is created last. After an interruption, the missing Service shows that the password step may still be due.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::Role;
+use db_engine::database_change::{DatabaseChange, DatabaseCondition};
+use db_engine::drivers::driver;
+use db_engine::statement::HIDDEN;
+use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
+
+use crate::desired::{DesiredCluster, services};
+use crate::planner::draft::{PlanDraft, create_id, update_id};
+use crate::planner::facts::membership::members;
+use crate::planner::input::PlanInput;
+use crate::planner::steps::databases::change_database::{
+    login_id, {self},
+};
+use crate::planner::steps::waits;
+use crate::planner::timeouts::API_TIMEOUT_SECONDS;
+
+const SET: &str = "initial-password";
+const EXPIRED: &str = "password-cache";
+
+/// Sets the password of a database that cannot be queried yet, after the steps in `joined`. Returns the steps that other
+/// statements must follow.
+pub fn set(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+    mut joined: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    if let Some(step) = step(input, (name, cluster), &joined) {
+        joined.insert(plan.add_step(StepName::Execute(name, SET), step));
+    }
+    joined
+}
+
+fn step(
+    input: &PlanInput<'_>,
+    (name, cluster): (&str, &DesiredCluster),
+    after: &BTreeSet<StepId>,
+) -> Option<Step> {
+    let declared = input.stack.clusters.get(name)?;
+    let (engine, secret) = (driver(declared.engine), declared.credentials.as_ref()?);
+    let has_service =
+        input.observed.objects.contains_key(&services::client_key(input.stack, declared));
+    if engine.members_receive_password() || has_service || input.observed.topology(name).is_some() {
+        return None;
+    }
+    let (statement, (user, _)) = (engine.set_password(HIDDEN)?, engine.info().default_login);
+    let change = DatabaseChange {
+        name: SET.to_owned(),
+        title: format!(
+            "set the password of `{user}`, unless it is already set: `{}`",
+            statement.text
+        ),
+        reason: format!(
+            "a new cluster does not have the password in Secret/{}/{secret}",
+            input.stack.namespace
+        ),
+        member: None,
+        statement: Some(statement),
+        condition: DatabaseCondition::PasswordSet,
+    };
+    let step =
+        change_database::step(input, cluster, (name, cluster.seed_pool()?), change, after.clone())?;
+    Some(Step { expects: Vec::new(), ..step })
+}
+
+/// Returns the steps that create or update the client Service, and the steps that they must follow. Call this function after the
+/// cluster's pools are planned.
+pub fn before_clients(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+) -> (Vec<StepId>, BTreeSet<StepId>) {
+    let Some(declared) = input.stack.clusters.get(name) else { return Default::default() };
+    let service = services::client_key(input.stack, declared);
+    let mut opening = vec![create_id(&service), update_id(&service)];
+    opening.retain(|id| plan.steps.contains(id));
+    let initial = StepId::from(StepName::Execute(name, SET));
+    let staying = || cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
+    if plan.steps.contains(&initial) {
+        let because = "the password can be set only in a running database";
+        // A control pool cannot be seen to join before the other pools start, and those pools would wait for it.
+        let queryable = staying().filter(|pool| pool.role != Role::Control);
+        queryable.for_each(|pool| waits::ensure_pool_wait(input, plan, name, pool, because));
+    }
+    let mut after: BTreeSet<StepId> = [initial, login_id(name).split_optional().0].into();
+    after.retain(|id| plan.steps.contains(id));
+    // Members that receive the password set it before they become ready.
+    let is_bootstrapping = declared.generates_password
+        && plan.steps.contains(&create_id(&service))
+        && input.observed.topology(name).is_none();
+    if opening.is_empty() || after.is_empty() && !is_bootstrapping {
+        return Default::default();
+    }
+    // A member that restarts in this plan may have cached the old password for longer.
+    after.extend(staying().flat_map(|pool| waits::join_steps(name, pool)));
+    if let Some(cache) = driver(declared.engine).login_cache(&declared.version) {
+        let (seconds, address) = (cache.short_seconds, input.stack.cluster_address(name));
+        let title = format!("wait for the login cache of cluster `{}` to expire", address.name());
+        let because = "the REST service accepts the old password until then";
+        let wait = Step::waiting(
+            title,
+            because,
+            after,
+            Until::Elapsed { seconds },
+            seconds + API_TIMEOUT_SECONDS,
+        );
+        after = [plan.add_step(StepName::Execute(name, EXPIRED), wait)].into();
+    }
+    (opening, after)
+}

@@ -1,0 +1,75 @@
+//! Sends changed settings to the members that keep running, with one statement for each member.
+
+use std::collections::BTreeSet;
+
+use db_engine::drivers::driver;
+use tsinfra_model::names;
+use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName};
+use tsinfra_model::wording::summarize_names;
+
+use crate::desired::{DesiredCluster, DesiredPool};
+use crate::planner::draft::{PlanDraft, delete_id};
+use crate::planner::facts::membership::members::{
+    online_settings, {self},
+};
+use crate::planner::input::PlanInput;
+use crate::planner::steps::databases::change_database::login_id;
+use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
+
+/// Adds the statements for one pool, and returns the last one. Call it after the pool's restarts are planned. The statements run one
+/// at a time, so that a value that the database rejects reaches only one member.
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+    pool: &DesiredPool,
+) -> Option<StepId> {
+    if input.stack.requested.command().is_some() {
+        return None;
+    }
+    let (engine, topology) = (driver(cluster.database.engine), input.observed.topology(name));
+    let (mut last, mut down) = (None, Vec::new());
+    let changes = plan.changes.contains_key(&pool.stateful_set)
+        && input.observed.objects.get(&pool.stateful_set).is_some_and(|live| {
+            let fields =
+                input.desired.objects.get(&pool.stateful_set).map(|it| it.changed_fields(live));
+            fields.into_iter().flatten().any(|it| it.starts_with(".spec.template"))
+        });
+    for (key, pod) in input.observed.pods_of(&pool.stateful_set) {
+        let Some(settings) = online_settings::pending(input, pool, pod) else { continue };
+        let stays =
+            names::ordinal(key).is_some_and(|it| it < pool.replicas()) && !pod.is_terminating();
+        if !stays
+            || plan.steps.contains(&delete_id(key))
+            || members::has_old_template(input, pool, pod, changes)
+        {
+            continue;
+        }
+        let member = topology.and_then(|it| it.running(it.on_host(&key.name)?.0).ok());
+        let statement = member.and_then(|it| engine.online_statement(&settings.values, it.id));
+        let Some(statement) = statement.filter(|_| pod.is_ready()) else {
+            down.push(key.name.as_str());
+            continue;
+        };
+        let title = format!(
+            "change the settings of {} {} with no restart: `{}`",
+            pool.title, key.name, statement.text
+        );
+        let because = "the member has not received these values since its container started";
+        let action =
+            Action::Execute { member: key.clone(), database: cluster.database.clone(), statement };
+        let after: BTreeSet<StepId> = last.take().into_iter().chain([login_id(name)]).collect();
+        let step = Step::immediate(action, title, because, after, JOIN_TIMEOUT_SECONDS);
+        let expects = vec![Expect::Ready { object: key.clone() }];
+        last = Some(plan.add_step(StepName::SetOnline(name, &key.name), Step { expects, ..step }));
+    }
+    if !down.is_empty() {
+        let text = format!(
+            "tsinfra cannot send the stack's settings to {} now. Run `apply` again when the database reports all \
+             members as running.",
+            summarize_names(&down)
+        );
+        plan.findings.note_for([&pool.stateful_set], text);
+    }
+    last
+}

@@ -1,0 +1,166 @@
+//! Recovers a database that is unavailable although its pods are Ready. Either members were scaled away, or the elected leader is
+//! stuck. The leader recovers only if its process restarts while all DNS names resolve.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::Role;
+use db_engine::database_change::DatabaseCondition;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::names;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
+
+use crate::desired::{DesiredCluster, DesiredPool};
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::database;
+use crate::planner::facts::membership::members;
+use crate::planner::input::PlanInput;
+use crate::planner::steps::restart::handover;
+use crate::planner::steps::teardown::remove::expect_same;
+use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
+
+/// Adds recovery steps for each database that appears stuck, and returns true if it added any. The caller then plans nothing
+/// else, because the effect of other changes on an unresponsive database is unknown.
+pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> bool {
+    let clusters = input.desired.clusters.iter();
+    clusters.filter(|(name, cluster)| for_cluster(input, plan, name, cluster)).count() > 0
+}
+
+/// Adds the recovery steps for one database, and returns true if it added any.
+pub fn for_cluster(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    name: &str,
+    cluster: &DesiredCluster,
+) -> bool {
+    let topology = input.observed.topology(name);
+    // Every restart waits until all regions have a leader, even the restart of a different pool.
+    let has_control_pool = cluster.pools.iter().any(|pool| pool.role == Role::Control);
+    let is_blocked =
+        topology.is_none_or(|topology| has_control_pool && !topology.leaderless.is_empty());
+    if !is_blocked || input.observed.shutdown(&input.stack.name, name).is_some() {
+        return false;
+    }
+    // Members that were scaled away come first: a restarted process waits for their DNS names.
+    let planned = plan.steps.all().len();
+    cluster.pools.iter().for_each(|pool| restore_members(input, plan, name, pool));
+    let sets = cluster.pools.iter().map(|pool| &pool.stateful_set);
+    if plan.steps.all().len() == planned
+        && topology.is_none()
+        && database::inventory_id(input, name).is_some()
+        && input.observed.is_leader_hung(&cluster.database, sets)
+        && let Some(pool) = cluster.seed_pool()
+    {
+        restart_suspects(input, plan, (name, cluster, pool));
+    }
+    plan.steps.all().len() > planned
+}
+
+/// Scales a manually scaled-down StatefulSet back up, and changes nothing else. A restarted member does not respond until the DNS
+/// names of the missing members resolve, and tsinfra cannot check further restarts without a response.
+fn restore_members(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, pool: &DesiredPool) {
+    let scaled_down = members::external_scale_down(input, name, pool);
+    let set = input.observed.objects.get(&pool.stateful_set);
+    let Some(((from, to), set)) = scaled_down.zip(set) else { return };
+    let (object, uid) = (pool.stateful_set.clone(), set.uid().to_owned());
+    let address = input.stack.cluster_address(name);
+    let (problem, because) = match input.observed.topology(name) {
+        Some(_) => (
+            "has regions without a leader",
+            "no member can restart until every region has a leader",
+        ),
+        None => (
+            "does not respond",
+            "a restarted member does not respond until all other members are up",
+        ),
+    };
+    plan.findings.note(format!(
+        "The database of {address} {problem}. `{}` was scaled down outside tsinfra, and the remaining members \
+         may be waiting for the missing ones. This plan only starts the missing members with their existing \
+         PVCs. The next plan makes any other changes.",
+        pool.stateful_set.name
+    ));
+    let expects = vec![expect_same(&object, set)];
+    let title = format!("scale `{}` back up from {from} to {to} members", pool.stateful_set.name);
+    let action = Action::Scale { object, uid, from, to };
+    let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
+    let until = Until::Database { cluster: name.to_owned(), fact: DatabaseCondition::Idle };
+    let step = Step::immediate(action, title, because, BTreeSet::new(), timeout);
+    plan.add_step(StepName::Scale(&pool.stateful_set), Step { expects, until, ..step });
+}
+
+/// Restarts the process of each possible leader inside its pod, one at a time.
+fn restart_suspects(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster, pool): (&str, &DesiredCluster, &DesiredPool),
+) {
+    let mut after: BTreeSet<StepId> = BTreeSet::new();
+    for (key, pod) in suspects(input, name, pool) {
+        let Some(action) = handover::restart_in_pod(input, name, (key, pod)) else { return };
+        let (object, uid) = (key.clone(), pod.uid().to_owned());
+        let mut expects = vec![Expect::Ready { object: object.clone() }];
+        if after.is_empty() {
+            expects.push(Expect::DatabaseUnreachable {
+                object: object.clone(),
+                cluster: name.to_owned(),
+            });
+        }
+        let since = pod.as_pod().started_at().map(str::to_owned);
+        let until = Until::Restarted { object, uid, since };
+        let title = format!("restart the process of {} {} inside its pod", pool.title, key.name);
+        let because = "it may be an elected leader that is stuck";
+        let step = Step::immediate(action, title, because, after, pool.ready_within_seconds);
+        after = [plan.add_step(StepName::Restart(key), Step { expects, until, ..step })].into();
+    }
+    if after.is_empty() {
+        return;
+    }
+    let address = input.stack.cluster_address(name);
+    plan.findings.note(format!(
+        "The database of {address} does not respond, although most of its pods are ready. The database can stop \
+         responding when a leader is elected while another member's DNS name does not resolve. The leader then \
+         hangs until its process restarts. The next plan makes any other changes."
+    ));
+    let until = Until::Database {
+        cluster: cluster.database.cluster.clone(),
+        fact: DatabaseCondition::Idle,
+    };
+    let title = format!("wait for the database of cluster `{}` to respond", address.name());
+    let because = "the restart triggers a new leader election";
+    let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
+    let step = Step::waiting(title, because, after, until, timeout);
+    plan.add_idle_wait(name, "led", step);
+}
+
+/// The pods that may run a stuck database leader, oldest first. The newest pod is excluded: either its unresolved DNS name caused
+/// the hang, or the pod has restarted since the hang began.
+fn suspects<'a>(
+    input: &PlanInput<'a>,
+    name: &str,
+    pool: &DesiredPool,
+) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
+    let voters = input.stack.clusters.get(name).map_or(0, |cluster| cluster.voters);
+    let is_voter =
+        |(key, _): &(&ObjectKey, &LiveObject)| names::ordinal(key).is_some_and(|it| it < voters);
+    let mut pods: Vec<_> = input.observed.pods_of(&pool.stateful_set).filter(is_voter).collect();
+    // A restarted process would wait for the DNS name of a missing voter.
+    if u32::try_from(pods.len()) != Ok(voters) {
+        return Vec::new();
+    }
+    let are_all_ready = pods.iter().all(|(_, pod)| pod.is_ready());
+    pods.retain(|(_, pod)| pod.is_ready());
+    let since =
+        |(_, pod): &(&ObjectKey, &'a LiveObject)| pod.as_pod().started_at().unwrap_or_default();
+    if pods.len() < 2 {
+        return Vec::new();
+    }
+    pods.sort_by_key(since);
+    if let [.., before, last] = &pods[..]
+        && are_all_ready
+        && since(before) < since(last)
+    {
+        pods.pop();
+    }
+    pods
+}

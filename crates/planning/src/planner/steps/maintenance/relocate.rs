@@ -1,0 +1,193 @@
+//! Moves a member off the node of its local volumes. The member is drained and decommissioned, as in a scale-in. Its PVCs and pod
+//! are then deleted, and Kubernetes creates an empty member with the same name on another node. The old volumes are kept.
+
+use std::collections::BTreeSet;
+
+use db_engine::engine::Topology;
+use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, StepName, Until};
+
+use super::vacate::BECAUSE;
+use crate::planner::draft::{PlanDraft, delete_id};
+use crate::planner::facts::membership::departures::ShrinkingPool;
+use crate::planner::facts::membership::removal::{DepartingMember, DepartureError};
+use crate::planner::facts::membership::residents::{Resident, VACATING};
+use crate::planner::facts::membership::{durations, members};
+use crate::planner::input::PlanInput;
+use crate::planner::refusal::RefusalDraft;
+use crate::planner::rules::membership::departures;
+use crate::planner::steps::replace::lost_volumes::{describe_claim, must_delete};
+use crate::planner::steps::scale_in::drain::drain;
+use crate::planner::steps::storage::label_claims;
+use crate::planner::steps::teardown::remove::{delete_step, deletion, keep};
+use crate::planner::steps::waits;
+use crate::planner::timeouts::{
+    API_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN,
+    VOLUME_DELETE_TIMEOUT_SECONDS,
+};
+
+pub struct Relocation<'a> {
+    resident: Resident<'a>,
+    shrinking: ShrinkingPool<'a>,
+    departing: DepartingMember,
+}
+
+impl<'a> Relocation<'a> {
+    /// Checks that the database can drain a member. Adds a refusal to the plan if it cannot.
+    pub fn new(
+        input: &PlanInput<'a>,
+        plan: &mut PlanDraft,
+        resident: Resident<'a>,
+    ) -> Option<Self> {
+        let Resident { cluster, pool, member, .. } = resident;
+        let shrinking =
+            ShrinkingPool::with_replicas(input, cluster.name, pool.desired, pool.replicas())?;
+        let mut topology: Topology = cluster.topology?.clone();
+        if topology.blocked_removals.is_empty() {
+            // The plan waits for these operations to finish.
+            topology.busy.clear();
+        }
+        let refusal = match shrinking.plan_departure(input, &mut topology, member.ordinal) {
+            Ok(departing) => return Some(Self { resident, shrinking, departing }),
+            Err(DepartureError::Engine(why)) if topology.all_running() => {
+                let help = format!(
+                    "{}. To add a member for the move, increase `nodes` by 1, give it volumes on another node, and apply. \
+                     {} also needs free volumes on another node",
+                    why.help, member.key.name
+                );
+                RefusalDraft::new(why.reason, help)
+            }
+            Err(why) => departures::refusal(input, &shrinking, why),
+        };
+        let prefix =
+            format!("{} has a local volume on the node and cannot be drained", member.key.name);
+        plan.findings.refuse(&pool.address, Rule::Vacate, refusal.with_prefix(&prefix));
+        None
+    }
+
+    /// True if the plan sends the statement that removes the member.
+    pub fn removes_member(&self) -> bool {
+        self.departing.listed.as_ref().is_some_and(|it| it.removal.is_some())
+    }
+
+    pub fn holds_replicas(&self) -> bool {
+        self.departing.listed.as_ref().is_some_and(|it| it.regions > 0)
+    }
+
+    /// The member's bound PVCs. An unbound PVC belongs to the new member.
+    fn claims(&self) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
+        let claims = self.resident.member.claims.iter().copied().rev();
+        claims.filter(|(_, live)| live.as_claim().volume_name().is_some())
+    }
+
+    /// Adds all steps of the move. `is_emptied` is whether other steps move the member's replicas before its removal.
+    pub fn steps(
+        &self,
+        input: &PlanInput<'_>,
+        plan: &mut PlanDraft,
+        mut after: BTreeSet<StepId>,
+        is_emptied: bool,
+    ) {
+        let Resident { cluster, pool, member, .. } = self.resident;
+        self.keep_volumes(plan);
+        let marks: Vec<StepId> =
+            self.claims().filter_map(|claim| mark(plan, claim, &after)).collect();
+        after.extend(marks);
+        let timeout = durations::drain_seconds(members::pool_bytes(input, pool));
+        let ready = vec![Expect::Ready { object: pool.stateful_set.clone() }];
+        let timed = (&self.departing, timeout, is_emptied);
+        if let Some(drained) = drain(plan, &self.shrinking, &cluster.database, timed, ready, &after)
+        {
+            after = [drained].into();
+        }
+        let after = self.delete_claims_and_pod(input, plan, after);
+        let name = &member.key.name;
+        let title =
+            format!("wait for {} {name} to join the database from another node", pool.title);
+        let until = waits::until_serving(input, cluster.name, [member.address.clone()].into());
+        let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
+        let because = "an empty member replaces the drained member";
+        let id = StepName::Join(cluster.name, &pool.name, MemberFilter::New);
+        let joined = plan.add_step(id, Step::waiting(title, because, after, until, timeout));
+        let claims =
+            member.storage.iter().map(|it| (it.key.clone(), member.address.clone())).collect();
+        label_claims::step(input, plan, (cluster.name, cluster, pool), claims, joined);
+        let outcome = match cluster.engine.info().rebalances_automatically {
+            true => "The database then rebalances data onto it",
+            false => {
+                "To move data back onto it, set `scale_out = \"migrate\"` and run `tsinfra apply STACK`"
+            }
+        };
+        plan.findings
+            .note(format!("{name} will rejoin as an empty member on another node. {outcome}."));
+    }
+
+    /// Deleting a PVC has no precondition, so the data must outlive the PVC (safety rule 7).
+    fn keep_volumes(&self, plan: &mut PlanDraft) {
+        for (key, volume) in self.resident.member.volumes() {
+            if volume.as_volume().reclaim_policy() != Some("Retain") {
+                let reason = "deleting the drained member's PVC would also delete this volume, and `vacate` deletes no data";
+                let help = format!(
+                    "set persistentVolumeReclaimPolicy: Retain on {key}, then repeat this command"
+                );
+                plan.findings.block(key, Rule::Reclaim, reason, help);
+            }
+            keep(plan, key, volume, "`vacate` deletes no data");
+        }
+    }
+
+    /// Deletes the PVCs first, because a pod that is re-created while they exist would wait for the cordoned node.
+    fn delete_claims_and_pod(
+        &self,
+        input: &PlanInput<'_>,
+        plan: &mut PlanDraft,
+        mut last: BTreeSet<StepId>,
+    ) -> BTreeSet<StepId> {
+        let (member, removed) =
+            (self.resident.member, self.shrinking.expect_removed(&self.departing));
+        for claim in self.claims().filter(|(_, live)| !live.is_terminating()) {
+            let mut step = deletion(plan, claim, BECAUSE, last);
+            (step.until, step.timeout_seconds) = (Until::Accepted, API_TIMEOUT_SECONDS);
+            step.expects.push(removed.clone());
+            last = [plan.add_step(delete_id(claim.0), step)].into();
+        }
+        if let Some(pod) = member.pod.filter(|pod| must_delete(input, pod, false)) {
+            let mut step = delete_step((&member.key, pod), BECAUSE, last);
+            step.title = format!("delete {} so that Kubernetes re-creates it", member.key);
+            step.until = Until::UidGone { object: member.key.clone(), uid: pod.uid().to_owned() };
+            step.timeout_seconds = STOP_TIMEOUT_SECONDS_MIN;
+            step.expects =
+                vec![removed, Expect::Present { object: self.resident.pool.stateful_set.clone() }];
+            last = [plan.add_step(delete_id(&member.key), step)].into();
+        }
+        for (claim, live) in self.claims() {
+            let title = format!(
+                "wait for {} of {} to be deleted",
+                describe_claim(input, claim),
+                member.key.name
+            );
+            let until = Until::UidGone { object: claim.clone(), uid: live.uid().to_owned() };
+            let step = Step::waiting(title, BECAUSE, last, until, VOLUME_DELETE_TIMEOUT_SECONDS);
+            last = [plan.add_step(StepName::Replaced(claim), step)].into();
+        }
+        last
+    }
+}
+
+/// Labels a PVC, so that a later run recognizes a member that the database no longer lists.
+fn mark(
+    plan: &mut PlanDraft,
+    (claim, live): (&ObjectKey, &LiveObject),
+    after: &BTreeSet<StepId>,
+) -> Option<StepId> {
+    if live.label(LABEL_FORCE_REMOVED) == Some(VACATING) {
+        return None;
+    }
+    let labels = [(LABEL_FORCE_REMOVED.to_owned(), Some(VACATING.to_owned()))].into();
+    let action = Action::Relabel { object: claim.clone(), uid: live.uid().to_owned(), labels };
+    let title = format!("label {claim} to record that its member is moving");
+    let step = Step::immediate(action, title, BECAUSE, after.clone(), API_TIMEOUT_SECONDS);
+    Some(plan.add_step(StepName::MarkFailed(claim), step))
+}

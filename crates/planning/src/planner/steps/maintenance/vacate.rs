@@ -1,0 +1,195 @@
+//! Prepares a cluster for moving its members off a node, and restarts the members whose volumes can follow them.
+
+use std::collections::BTreeSet;
+
+use db_engine::database_change::DatabaseCondition;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{MemberFilter, Risk, Step, StepId, StepName, Until};
+use tsinfra_model::wording::summarize_names;
+
+use crate::planner::draft::{PlanDraft, delete_id};
+use crate::planner::facts::membership::live_pools::is_on_down_node;
+use crate::planner::facts::membership::quorum::is_indispensable;
+use crate::planner::facts::membership::residents::{Resident, VacatedNode};
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::member::MemberModel;
+use crate::planner::rules::maintenance::vacating::cordon_command;
+use crate::planner::rules::membership::forced_removals::FIX_RESCHEDULE;
+use crate::planner::rules::membership::replacements::describe_outage;
+use crate::planner::rules::membership::rollout;
+use crate::planner::steps::restart::{handover, rolling_restart};
+use crate::planner::steps::waits;
+use crate::planner::timeouts::{IDLE_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
+
+pub const BECAUSE: &str = "its node is being vacated";
+
+/// Deals with the members that are down: moves them if they are on the node, waits for them if they are starting, and otherwise
+/// refuses. Returns true if every member runs, so that running members can move.
+pub fn recover(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (node, cluster): (VacatedNode<'_>, &ClusterModel<'_>),
+    residents: &[Resident<'_>],
+) -> bool {
+    let resident =
+        |member: &MemberModel<'_>| residents.iter().find(|it| it.member.key == member.key);
+    let is_down = |member: &&MemberModel<'_>| {
+        !member.is_serving()
+            || cluster.topology.is_some_and(|it| it.running(member.address).is_err())
+    };
+    let members = cluster.pools.iter().flat_map(|pool| {
+        pool.members.iter().filter(move |it| i64::from(it.ordinal) < pool.live_replicas())
+    });
+    let down = members.filter(is_down).filter(|it| !resident(it).is_some_and(Resident::is_moving));
+    let (mut awaited, mut failed, mut after) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for member in down {
+        let (name, is_lost) = (&member.key.name, is_on_down_node(input, member));
+        let unready = member.pod.filter(|pod| !pod.is_ready() && !pod.is_terminating());
+        let is_starting = member.is_joining() || member.pod.is_none_or(LiveObject::is_terminating);
+        match (resident(member), unready) {
+            (Some(it), _) if is_lost || it.is_pinned && !member.is_joining() => {
+                let reason = format!("{name} is not running, so it cannot leave the node safely");
+                plan.findings.block(
+                    &it.pool.address,
+                    Rule::Vacate,
+                    reason,
+                    fix(input, node, (it, is_lost)),
+                );
+            }
+            (Some(it), Some(pod)) if !it.is_pinned => {
+                let (scope, pods) = ((cluster.name, it.pool.desired), [(&member.key, pod)]);
+                after.extend(rolling_restart::restart_broken(
+                    input,
+                    plan,
+                    scope,
+                    &pods,
+                    BECAUSE,
+                    BTreeSet::new(),
+                ));
+                awaited.push(member);
+            }
+            _ if is_starting && !is_lost => awaited.push(member),
+            _ => failed.push(name.as_str()),
+        }
+    }
+    if residents.is_empty() && !failed.is_empty() {
+        let names = summarize_names(&failed);
+        plan.conclusions
+            .push(format!("Not running: {names}. Run `tsinfra status STACK` for the next step."));
+    } else if !failed.is_empty() {
+        let reason = format!(
+            "no member can move while these members are down: {}",
+            summarize_names(&failed)
+        );
+        plan.findings.block(
+            &cluster.address,
+            Rule::Quorum,
+            reason,
+            "recover them first (see `tsinfra status STACK`)",
+        );
+    } else if !awaited.is_empty() {
+        wait_for(input, plan, cluster, &awaited, after);
+    } else if cluster.topology.is_none() && !residents.is_empty() {
+        let why = describe_outage(input, cluster.name);
+        let reason = format!("no member can move while the database does not respond: {why}");
+        plan.findings.block(
+            &cluster.address,
+            Rule::Quorum,
+            reason,
+            "restore access to the database first",
+        );
+    }
+    failed.is_empty() && awaited.is_empty()
+}
+
+/// The fix for a member of the node that is not running.
+fn fix(
+    input: &PlanInput<'_>,
+    node: VacatedNode<'_>,
+    (resident, is_lost): (&Resident<'_>, bool),
+) -> String {
+    let replace = format!("run `tsinfra replace STACK {}`", resident.member.key.name);
+    match (is_lost, resident.is_pinned) {
+        (true, true) => format!("recover the node first. If the node will not recover, {replace}"),
+        (true, false) => format!("if the node will not recover, {FIX_RESCHEDULE}"),
+        (false, _) if resident.member.node.is_none() => format!(
+            "run {} so that the member can start, then cordon the node again without draining it",
+            cordon_command(input, "uncordon", node.name)
+        ),
+        (false, _) => format!(
+            "recover the member first (see `tsinfra status STACK`). If its disk has failed, {replace}"
+        ),
+    }
+}
+
+fn wait_for(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+    members: &[&MemberModel<'_>],
+    after: BTreeSet<StepId>,
+) {
+    let names: Vec<&str> = members.iter().map(|it| it.key.name.as_str()).collect();
+    let title = format!("wait for the database to report {} as running", summarize_names(&names));
+    let because =
+        "every member must run before another one moves, and before the node is taken away";
+    let until = waits::until_serving(
+        input,
+        cluster.name,
+        members.iter().map(|it| it.address.clone()).collect(),
+    );
+    let timeout = cluster.pools.iter().map(|it| it.ready_within_seconds).max().unwrap_or(0)
+        + JOIN_TIMEOUT_SECONDS;
+    let id = StepName::Join(cluster.name, "*", MemberFilter::Down);
+    plan.add_step(id, Step::waiting(title, because, after, until, timeout));
+}
+
+/// Restarts the members whose volumes can follow them, one at a time and the leader last. Returns the last steps.
+pub fn restart(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+    residents: &[Resident<'_>],
+) -> BTreeSet<StepId> {
+    let mut movable: Vec<&Resident<'_>> = residents.iter().filter(|it| !it.is_pinned).collect();
+    let Some(topology) = cluster.topology.filter(|_| !movable.is_empty()) else {
+        return BTreeSet::new();
+    };
+    let is_leader =
+        |it: &Resident<'_>| topology.voters.get(it.member.address).is_some_and(|it| it.is_leader);
+    movable.sort_by_key(|it| is_leader(it));
+    let mut before = waits::wait_idle(input, plan, (cluster.name, "vacate"), 0, BTreeSet::new());
+    for resident in movable {
+        let Resident { pool, member, .. } = *resident;
+        let (Some(pod), Some(entry)) = (member.pod, member.entry) else { continue };
+        let (scope, pod, address) =
+            ((cluster.name, pool.desired), (&member.key, pod), member.address);
+        plan.findings.merge(rollout::warn_downtime(topology, pool, 1));
+        before = handover::steps(input, plan, scope, pod, address, before);
+        let mut step =
+            rolling_restart::restart_step(scope, pod, (address.clone(), entry), BECAUSE, before);
+        step.title.push_str(" on another node");
+        if is_indispensable(input, scope, topology, address) {
+            step.risk = Risk::Stops;
+        }
+        before = [plan.add_step(delete_id(&member.key), step)].into();
+    }
+    before
+}
+
+/// Adds the wait that a drain and its replica moves must follow.
+pub fn wait_before_drain(
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+    after: BTreeSet<StepId>,
+) -> StepId {
+    let name = cluster.address.name();
+    let title =
+        format!("wait for cluster `{name}` to finish pending operations and sync its replicas");
+    let until = Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
+    let step =
+        Step::waiting(title, "a drain needs an idle database", after, until, IDLE_TIMEOUT_SECONDS);
+    plan.add_idle_wait(cluster.name, "drain", step)
+}

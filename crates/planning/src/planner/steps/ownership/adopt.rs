@@ -1,0 +1,155 @@
+//! Plans the adoption of existing objects, which changes only their labels. The inventory is saved first, so that ownership is
+//! clear after an interruption.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use tsinfra_model::inventory::{Inventory, InventoryItem};
+use tsinfra_model::k8s::fields;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::views::ObjectView;
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::plan::actions::labels::{
+    Relabeling, {self},
+};
+use tsinfra_model::plan::selection::Selection;
+use tsinfra_model::plan::step::{Action, Expect, Step, StepName};
+use tsinfra_model::plan::{Change, ChangeOperation, Plan};
+use tsinfra_model::stack::Stack;
+use tsinfra_model::world::DryRunRequest;
+
+use crate::desired::Desired;
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::objects::{differences, ownership, parts};
+use crate::planner::input::PlanInput;
+use crate::planner::rules::membership::shape;
+use crate::planner::rules::objects::adoption;
+use crate::planner::state;
+
+const LABEL_SECONDS: u64 = 60;
+
+/// The dry-run requests for all adoptable objects, which show what an apply would change in them.
+pub fn dry_run_requests(
+    stack: &Stack,
+    desired: &Desired,
+    observed: &Observed,
+) -> Vec<DryRunRequest> {
+    let requests = desired.objects.iter().filter_map(|(key, object)| {
+        let live = observed.objects.get(key)?;
+        let is_adoptable = is_adoptable(stack, observed, key, live);
+        is_adoptable.then(|| differences::dry_run_request(key, object, Some(live)))
+    });
+    requests.collect()
+}
+
+/// True if the stack does not own an object, or if an interrupted adoption recorded the object but did not label it.
+fn is_adoptable(stack: &Stack, observed: &Observed, key: &ObjectKey, live: &LiveObject) -> bool {
+    let is_managed = ownership::is_managed(stack, observed, key, live)
+        && live.has_stack_labels(&stack.name, &stack.namespace, key);
+    key.kind != Kind::Namespace && !is_managed
+}
+
+/// Plans the adoption of existing objects that the stack declares and no stack manages.
+pub fn adopt(input: &PlanInput<'_>, mut plan: PlanDraft, selection: &Selection) -> Plan {
+    plan.findings.merge(shape::check_names(input));
+    let parts = parts::parts(input.stack, input.desired, input.observed);
+    let mut adopted: BTreeMap<ObjectKey, &LiveObject> = BTreeMap::new();
+    for (key, live) in &input.observed.objects {
+        let Some(labels) = desired_labels(input.desired, key) else { continue };
+        if !selection.selects(key, &parts) || !is_adoptable(input.stack, input.observed, key, live)
+        {
+            continue;
+        }
+        let object = input.desired.objects.get(key);
+        let previewed = input.previews.get(key);
+        let mut fields = object
+            .map(|object| differences::changed_fields(object, live, previewed))
+            .unwrap_or_default();
+        if plan.findings.merge_refused(adoption::refuse_unadoptable(input, (key, live), &fields)) {
+            continue;
+        }
+        // The adoption itself sets the labels.
+        fields.retain(|it| !it.path.starts_with(".metadata.labels"));
+        let change = Change {
+            operation: ChangeOperation::Adopt,
+            reason: "it is declared in the stack but not managed by any stack".to_owned(),
+            summary: object.map_or_else(|| claim_summary(live), |object| object.summary.clone()),
+            fields,
+        };
+        plan.changes.insert(key.clone(), change);
+        let because = "the stack declares it";
+        relabel(&mut plan, (key, live), ("adopt", because), labels);
+        adopted.insert(key.clone(), live);
+    }
+    let mut inventory = state::current(input);
+    for (key, live) in &adopted {
+        let mut item = InventoryItem { uid: live.uid().to_owned(), ..InventoryItem::default() };
+        match input.desired.objects.get(key) {
+            Some(object) if plan.changes[key].fields.is_empty() => {
+                item.mark_applied(&object.manifest);
+            }
+            _ => {}
+        }
+        inventory.items.insert(key.clone(), item);
+    }
+    add_clusters(input, &adopted, &mut inventory);
+    plan.finish(input, inventory)
+}
+
+/// The labels that an object needs, or `None` if the stack does not declare it. PVCs take the labels of their claim template.
+fn desired_labels(desired: &Desired, key: &ObjectKey) -> Option<Relabeling> {
+    let labels = match key.kind {
+        Kind::PersistentVolumeClaim => {
+            let set = &desired.objects.get(&desired.names.set_of_claim(key)?)?.manifest;
+            ObjectView(desired.names.template_of_claim(set, key)?).labels()?
+        }
+        _ => ObjectView(&desired.objects.get(key)?.manifest).labels()?,
+    };
+    let labels = labels.as_object()?.iter();
+    let text =
+        |(name, value): (&String, &Value)| Some((name.clone(), Some(value.as_str()?.to_owned())));
+    labels.map(text).collect()
+}
+
+fn claim_summary(claim: &LiveObject) -> String {
+    let size = claim.as_claim().request().unwrap_or("unknown size");
+    let class = claim.as_claim().class_name().unwrap_or("none");
+    format!("{size}, StorageClass {class}")
+}
+
+pub fn relabel(
+    plan: &mut PlanDraft,
+    (key, live): (&ObjectKey, &LiveObject),
+    (verb, because): (&str, &str),
+    labels: Relabeling,
+) {
+    let uid = live.uid().to_owned();
+    let digest = fields::digest(&labels::manifest(&labels), &live.value);
+    let expects = vec![Expect::Unchanged { object: key.clone(), uid: uid.clone(), digest }];
+    let (action, title) =
+        (Action::Relabel { object: key.clone(), uid, labels }, format!("{verb} {key}"));
+    let step =
+        Step { expects, ..Step::immediate(action, title, because, BTreeSet::new(), LABEL_SECONDS) };
+    plan.add_step(StepName::Relabel(key), step);
+}
+
+/// Records a cluster in the saved state if the plan adopts any of its StatefulSets or PVCs.
+fn add_clusters(
+    input: &PlanInput<'_>,
+    adopted: &BTreeMap<ObjectKey, &LiveObject>,
+    inventory: &mut Inventory,
+) {
+    for (name, cluster) in &input.desired.clusters {
+        let sets: BTreeSet<&ObjectKey> =
+            cluster.pools.iter().map(|pool| &pool.stateful_set).collect();
+        let belongs_to_cluster = |key: &ObjectKey| {
+            sets.contains(key)
+                || input.stack.names.set_of_claim(key).is_some_and(|set| sets.contains(&set))
+        };
+        if adopted.keys().any(belongs_to_cluster) {
+            let entry = inventory.clusters.entry(name.clone()).or_default();
+            entry.protect |= cluster.protect;
+        }
+    }
+    state::store_database_ids(input, inventory);
+}

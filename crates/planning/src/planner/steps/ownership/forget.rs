@@ -1,0 +1,163 @@
+//! Plans `forget` and `eject`, which stop managing objects and change only their labels.
+
+use std::collections::BTreeSet;
+
+use db_engine::drivers::driver;
+use tsinfra_model::inventory::InventoryItem;
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::actions::labels::{OWNERSHIP_LABELS, Relabeling, is_tsinfra_label};
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::selection::{Address, ObjectOwner, ObjectOwners, Selection};
+use tsinfra_model::plan::{Change, ChangeOperation, Plan};
+use tsinfra_model::stack::RequestedOperation;
+use tsinfra_model::stack::addresses::ResourceAddress;
+
+use crate::desired::{labels, unattended};
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::objects::{ownership, parts};
+use crate::planner::input::PlanInput;
+use crate::planner::rules::objects::adoption;
+use crate::planner::state;
+use crate::planner::steps::ownership::adopt::relabel;
+
+/// True if the stack still declares a volume, and `forget` selects it only through its PVC. The volume then stays managed.
+fn is_declared_tier_volume(
+    input: &PlanInput<'_>,
+    parts: &ObjectOwners,
+    key: &ObjectKey,
+    selection: &Selection,
+) -> bool {
+    let unclaimed = || {
+        let tier = parts.get(key).and_then(|part| part.tier.clone());
+        ObjectOwners::from([(key.clone(), ObjectOwner { tier, ..ObjectOwner::default() })])
+    };
+    key.kind == Kind::PersistentVolume
+        && input.desired.objects.contains_key(key)
+        && !selection.selects(key, &unclaimed())
+}
+
+/// Plans the release of objects that the stack owns but no longer declares. An eject releases all objects.
+pub fn forget(input: &PlanInput<'_>, mut plan: PlanDraft, selection: &Selection) -> Plan {
+    let parts = parts::parts(input.stack, input.desired, input.observed);
+    let mut inventory = state::current(input);
+    let mut released: BTreeSet<&ObjectKey> = BTreeSet::new();
+    let is_eject = matches!(input.stack.requested, RequestedOperation::Eject(_));
+    let because = if is_eject { "the stack is ejected" } else { "the stack no longer declares it" };
+    let cron_job = unattended::cron_job_key(&input.stack.namespace, &input.stack.name);
+    if is_eject && input.observed.objects.contains_key(&cron_job) {
+        let reason = "the CronJob would keep running tsinfra after the eject";
+        plan.findings.block(
+            cron_job,
+            Rule::Declared,
+            reason,
+            "remove `[unattended]` from the stack, and run `tsinfra apply STACK` first",
+        );
+    }
+    for (key, live) in ownership::releasable(input) {
+        if !selection.selects(key, &parts)
+            || !is_eject && is_declared_tier_volume(input, &parts, key, selection)
+        {
+            continue;
+        }
+        if let Some(address) = declared_address(input, &parts, key, selection).filter(|_| !is_eject)
+        {
+            plan.findings.block(
+                address,
+                Rule::Declared,
+                "the stack still declares this resource, so the next apply would need to manage it again",
+                "remove the resource from the stack first",
+            );
+            continue;
+        }
+        let change = Change {
+            operation: ChangeOperation::Forget,
+            reason: because.to_owned(),
+            summary: String::new(),
+            fields: Vec::new(),
+        };
+        plan.changes.insert(key.clone(), change);
+        relabel(&mut plan, (key, live), ("stop managing", because), label_removals(live, is_eject));
+        let item = InventoryItem {
+            uid: live.uid().to_owned(),
+            released: true,
+            ..InventoryItem::default()
+        };
+        inventory.items.insert(key.clone(), item);
+        released.insert(key);
+    }
+    plan.findings.merge(adoption::refuse_partial_forget(input, &released));
+    if is_eject {
+        warn_ejected(input, &mut plan, &released);
+    } else if plan.changes.keys().any(|key| key.kind == Kind::StatefulSet) {
+        plan.findings.note(
+            "Pods keep their labels, and any PVCs that the StatefulSet creates later inherit the labels in its \
+             template. `forget` does not change the labels of pods or templates."
+                .to_owned(),
+        );
+    }
+    let remaining = ownership::releasable(input).filter(|(key, _)| {
+        matches!(key.kind, Kind::StatefulSet | Kind::PersistentVolumeClaim)
+            && !released.contains(key)
+    });
+    let remaining: BTreeSet<&str> =
+        remaining.filter_map(|(_, live)| live.label(LABEL_CLUSTER)).collect();
+    inventory.clusters.retain(|name, _| remaining.contains(name.as_str()));
+    inventory.names.retain(|original| match original {
+        ResourceAddress::Cluster(name) | ResourceAddress::Pool(name, _) => {
+            remaining.contains(name.as_str())
+        }
+        ResourceAddress::Tier(_) => true,
+    });
+    plan.finish(input, inventory)
+}
+
+/// The address under which the stack declares an object, preferring the address that the user selected.
+pub fn declared_address(
+    input: &PlanInput<'_>,
+    parts: &ObjectOwners,
+    key: &ObjectKey,
+    selection: &Selection,
+) -> Option<Address> {
+    let owner_set = input.stack.names.set_of_claim(key);
+    let is_declared = input.desired.objects.contains_key(key)
+        || owner_set.is_some_and(|set| input.desired.objects.contains_key(&set));
+    let selected = || {
+        let part = parts.get(key)?;
+        selection.targets.iter().find(|address| address.matches(key, part)).cloned()
+    };
+    is_declared.then(|| selected().unwrap_or_else(|| Address::Object(key.clone())))
+}
+
+fn label_removals(live: &LiveObject, is_eject: bool) -> Relabeling {
+    let ours = labels::from_manifest(&live.value).into_iter().filter(|(name, value)| {
+        is_tsinfra_label(name, value) && (is_eject || OWNERSHIP_LABELS.contains(&name.as_str()))
+    });
+    ours.map(|(name, _)| (name, None)).collect()
+}
+
+/// Lists the work that passes to the user with each running cluster.
+fn warn_ejected(input: &PlanInput<'_>, plan: &mut PlanDraft, released: &BTreeSet<&ObjectKey>) {
+    for (name, cluster) in &input.desired.clusters {
+        if !cluster.pools.iter().any(|pool| released.contains(&pool.stateful_set)) {
+            continue;
+        }
+        let (address, database) = (input.stack.cluster_address(name), &cluster.database);
+        if driver(database.engine).info().cluster_id_variable.is_some() {
+            plan.findings.note(format!(
+                "Warning: the pods of {address} read the cluster ID from the state, which this plan deletes. Without the ID, a \
+                 first member that loses its volume during a full outage bootstraps a second cluster. The manifests contain \
+                 the ID, so apply them, and then restart the members one at a time."
+            ));
+        }
+        if let Some(secret) = &database.certificates {
+            plan.findings.note(format!(
+                "Warning: tsinfra no longer renews the certificates in Secret `{secret}`, or restarts the members after a \
+                 renewal. Expired certificates cause downtime."
+            ));
+        }
+        if let Some(why) = input.observed.topology(name).and_then(|it| it.busy_reason()) {
+            plan.findings.note(format!("Warning: {address} has an unfinished operation, which tsinfra will not complete: {why}."));
+        }
+    }
+}

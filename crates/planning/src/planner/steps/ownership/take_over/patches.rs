@@ -1,0 +1,168 @@
+//! The steps of a takeover that patch objects: they disarm the previous owner, and add tsinfra's labels.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use tsinfra_model::inventory::InventoryItem;
+use tsinfra_model::k8s::object::{
+    ANNOTATION_CONTAINER, Kind, LABEL_INHERITED, LABEL_POOL, Labels, ObjectKey,
+};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::observed::foreign::owners::{
+    PreviousOwner, {self},
+};
+use tsinfra_model::observed::foreign::{
+    ForeignSet, {self},
+};
+use tsinfra_model::plan::ChangeOperation;
+use tsinfra_model::plan::actions::takeover::changes;
+use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
+use tsinfra_model::stack::Pool;
+
+use super::Takeover;
+use crate::desired::labels;
+use crate::planner::input::PlanInput;
+use crate::planner::timeouts::API_TIMEOUT_SECONDS;
+
+impl Takeover<'_, '_> {
+    /// Takes over all objects except the pods. Returns the steps.
+    pub(super) fn disarm_owners(&mut self) -> BTreeSet<StepId> {
+        let PlanInput { stack, observed, .. } = *self.input;
+        let objects = foreign::objects(stack, observed, self.cluster);
+        let mut after = BTreeSet::new();
+        let is_owned = |live: &LiveObject| {
+            PreviousOwner::of(live).iter().any(|it| matches!(it, PreviousOwner::Operator { .. }))
+        };
+        for (key, live) in objects.iter().filter(|(_, live)| is_owned(live)) {
+            let texts = (
+                format!("remove the owner references of {key}"),
+                "deleting the operator's resource would delete the object",
+            );
+            let patch = json!({ "metadata": { "ownerReferences": null } });
+            after.extend(self.patch(
+                StepName::Disarm(key).into(),
+                (key, live),
+                patch,
+                texts,
+                &BTreeSet::new(),
+            ));
+        }
+        let released = after.clone();
+        let previous: BTreeSet<PreviousOwner> =
+            objects.iter().flat_map(|(_, live)| PreviousOwner::of(live)).collect();
+        for (key, live) in previous.iter().flat_map(|it| it.records(observed)) {
+            let texts = (
+                format!("hide {key} from Helm, and keep its content"),
+                "`helm uninstall` would delete the database",
+            );
+            after.extend(self.patch(
+                StepName::Disarm(key).into(),
+                (key, live),
+                owners::hide_record(),
+                texts,
+                &released,
+            ));
+        }
+        // Helm's annotations lead to its records, so they stay until the records are hidden.
+        let disarmed = after.clone();
+        for (key, live) in objects {
+            let (patch, because) = self.adoption_patch(key, live);
+            let is_inherited =
+                key.kind == Kind::PersistentVolumeClaim && !stack.names.is_log_claim(key);
+            let item = InventoryItem {
+                uid: live.uid().to_owned(),
+                is_inherited,
+                ..InventoryItem::default()
+            };
+            self.inventory.items.insert(key.clone(), item);
+            if let Some(id) = self.patch(
+                StepName::Relabel(key).into(),
+                (key, live),
+                patch,
+                (format!("take over {key}"), because),
+                &disarmed,
+            ) {
+                after.insert(id);
+                self.record(key, ChangeOperation::Adopt, because);
+            }
+        }
+        after
+    }
+
+    fn adoption_patch(&self, key: &ObjectKey, live: &LiveObject) -> (Value, &'static str) {
+        let PlanInput { stack, desired, .. } = *self.input;
+        let manifest = |key: &ObjectKey| desired.objects.get(key).map(|it| &it.manifest);
+        let template = stack
+            .names
+            .set_of_claim(key)
+            .and_then(|set| stack.names.template_of_claim(manifest(&set)?, key));
+        let own: Option<Labels> = template.or(manifest(key)).map(labels::from_manifest);
+        let mut patch =
+            owners::relabel(live, &own.unwrap_or_else(|| labels::for_cluster(stack, self.cluster)));
+        if let (Kind::Service, Some(manifest)) = (key.kind, manifest(key)) {
+            let pods = foreign::inherited_sets(stack, self.cluster).flat_map(|set| {
+                self.input.observed.pods_of(&set).map(|(_, pod)| pod).collect::<Vec<_>>()
+            });
+            patch["spec"]["ports"] =
+                foreign::numeric_ports(live, &pods.collect::<Vec<&LiveObject>>());
+            if manifest["spec"]["publishNotReadyAddresses"] == true {
+                patch["spec"]["publishNotReadyAddresses"] = json!(true);
+            }
+        }
+        let because = match key.kind.info().is_replaced_on_import {
+            true => "the next plan replaces it, because a pod with two budgets cannot be evicted",
+            false => "it belongs to the imported cluster",
+        };
+        (patch, because)
+    }
+
+    pub(super) fn label_pods(
+        &mut self,
+        pool: &Pool,
+        set: &ObjectKey,
+        after: &BTreeSet<StepId>,
+    ) -> Vec<StepId> {
+        let PlanInput { stack, observed, .. } = *self.input;
+        let container = ForeignSet::read(observed, set).and_then(|it| it.container.name());
+        let pods = observed
+            .pods_of(set)
+            .filter(|(_, pod)| !pod.is_terminating() && pod.label(LABEL_POOL).is_none());
+        let label = |(key, pod): (&ObjectKey, &LiveObject)| {
+            // Existing labels keep their values, because Services select by them.
+            let mut added = labels::for_pod(stack, self.cluster, pool);
+            added.retain(|name, _| pod.label(name).is_none());
+            added.insert(LABEL_INHERITED.to_owned(), "true".to_owned());
+            let mut patch = json!({ "metadata": { "labels": added } });
+            if let Some(name) = container {
+                patch["metadata"]["annotations"][ANNOTATION_CONTAINER] = json!(name);
+            }
+            self.patch(
+                StepName::Relabel(key).into(),
+                (key, pod),
+                patch,
+                (format!("label {key}"), "tsinfra finds members by their labels"),
+                after,
+            )
+        };
+        pods.filter_map(label).collect()
+    }
+
+    /// Adds a step that patches an object, unless the object already matches the patch.
+    fn patch(
+        &mut self,
+        id: StepId,
+        (key, live): (&ObjectKey, &LiveObject),
+        patch: Value,
+        (title, because): (String, &str),
+        after: &BTreeSet<StepId>,
+    ) -> Option<StepId> {
+        changes(&patch, &live.value).then(|| {
+            let action =
+                Action::TakeOver { object: key.clone(), uid: live.uid().to_owned(), patch };
+            self.plan.add_step(
+                id,
+                Step::immediate(action, title, because, after.clone(), API_TIMEOUT_SECONDS),
+            )
+        })
+    }
+}

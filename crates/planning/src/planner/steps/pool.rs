@@ -1,0 +1,229 @@
+//! Decides whether each pool is scaled in, started, updated or recovered, and adds the steps that create and update objects.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::Role;
+use tsinfra_model::k8s::fields;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
+use tsinfra_model::plan::{Change, ChangeOperation};
+
+use crate::desired::{DesiredCluster, DesiredPool};
+use crate::planner::draft::{PlanDraft, after_namespace, after_reconcile, create_id, update_id};
+use crate::planner::facts::databases::database;
+use crate::planner::facts::membership::departures::ShrinkingPool;
+use crate::planner::facts::membership::{durations, members, orphans, quorum};
+use crate::planner::facts::objects::differences::restarts_members;
+use crate::planner::facts::objects::nodes;
+use crate::planner::input::PlanInput;
+use crate::planner::rules::membership::rollout;
+use crate::planner::steps::provision::partial_join;
+use crate::planner::steps::restart::recreate_set;
+use crate::planner::steps::restart::rolling_restart::RollingRestart;
+use crate::planner::steps::scale_in::shrink_pool;
+use crate::planner::steps::{stateful_set, waits};
+use crate::planner::timeouts::API_TIMEOUT_SECONDS;
+
+/// Adds the steps that create and update objects other than StatefulSets, and a wait for the volumes of each storage tier.
+pub fn supporting_objects(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    let sets: BTreeSet<&ObjectKey> = input
+        .desired
+        .clusters
+        .values()
+        .flat_map(|c| &c.pools)
+        .map(|pool| &pool.stateful_set)
+        .collect();
+    let plain: Vec<(ObjectKey, Change)> = plan
+        .changes
+        .iter()
+        // `reclaim_policy` re-creates StorageClasses.
+        .filter(|(key, change)| !sets.contains(key) && change.operation != ChangeOperation::Replace)
+        .map(|(key, change)| (key.clone(), change.clone()))
+        .collect();
+    for (key, change) in plain {
+        let completion = (Until::Accepted, API_TIMEOUT_SECONDS);
+        add_change_step(input, plan, (&key, &change), after_namespace(&key), completion, false);
+    }
+    for (tier, objects) in &input.desired.tiers {
+        let title =
+            format!("wait for the volumes of `{}` to be ready", input.stack.tier_address(tier));
+        let after = objects.iter().flat_map(after_reconcile).collect();
+        let because = "several pools need these volumes to start";
+        plan.steps.add_milestone(StepName::Volumes(tier).into(), title, because, after);
+    }
+}
+
+pub enum PoolOperation<'a> {
+    ScaleIn(Change, ShrinkingPool<'a>),
+    /// Starts a pool's members, but does not wait for members on failed Kubernetes nodes.
+    PartialStart(Change),
+    /// Applies a StatefulSet change, then restarts the members whose pod template is outdated.
+    Apply(Change, Option<RollingRestart<'a>>),
+    /// For an unchanged pool: finishes an interrupted rolling restart, or else waits for the members to be ready.
+    Recover(Option<RollingRestart<'a>>),
+    Nothing,
+}
+
+impl<'a> PoolOperation<'a> {
+    pub fn choose(
+        input: &PlanInput<'a>,
+        plan: &PlanDraft,
+        (name, pool): (&'a str, &'a DesiredPool),
+    ) -> Self {
+        let set = &pool.stateful_set;
+        let Some(change) = plan.changes.get(set).cloned() else {
+            let is_stable = members::is_rolled_out(input, pool)
+                || nodes::has_quorum_despite_failed_nodes(input, pool);
+            return match is_stable {
+                true => Self::Nothing,
+                false => Self::Recover(RollingRestart::find(input, (name, pool), None)),
+            };
+        };
+        if let Some(shrinking) = ShrinkingPool::new(input, name, pool) {
+            return Self::ScaleIn(change, shrinking);
+        }
+        if partial_join::is_partial_start(input, (name, pool), &change) {
+            return Self::PartialStart(change);
+        }
+        // An earlier restart may be unfinished even if this change restarts nothing.
+        let restarts = change.fields.iter().any(|field| restarts_members(input, set, field));
+        let because = restarts.then(|| change.reason.clone());
+        Self::Apply(change, RollingRestart::find(input, (name, pool), because))
+    }
+
+    pub fn restart(&self) -> Option<&RollingRestart<'a>> {
+        match self {
+            Self::Apply(_, restart) | Self::Recover(restart) => restart.as_ref(),
+            _ => None,
+        }
+    }
+
+    pub fn shrinking(&self) -> Option<&ShrinkingPool<'a>> {
+        if let Self::ScaleIn(_, shrinking) = self { Some(shrinking) } else { None }
+    }
+
+    /// Adds the steps that change or recover one pool. Later steps wait for them through [`waits::join_steps`].
+    pub fn steps(
+        &self,
+        input: &PlanInput<'_>,
+        plan: &mut PlanDraft,
+        (name, cluster, pool): (&str, &DesiredCluster, &DesiredPool),
+        after: BTreeSet<StepId>,
+        can_empty: bool,
+    ) {
+        let (set, restarts) = (&pool.stateful_set, self.restart().is_some_and(|it| it.can_run()));
+        let synced = Until::ControllerSynced { object: set.clone() };
+        let is_queryable =
+            || pool.role != Role::Control || database::is_queryable(input, name, cluster);
+        match self {
+            Self::Nothing => return,
+            Self::ScaleIn(change, shrinking) => {
+                shrink_pool::steps(input, plan, (cluster, shrinking), change, &after, can_empty);
+                plan.findings.merge(rollout::note_deferred_rollout(input, pool));
+            }
+            Self::PartialStart(change) => {
+                let completion = (synced, API_TIMEOUT_SECONDS);
+                add_change_step(input, plan, (set, change), after, completion, false);
+                plan.findings.merge(rollout::note_deferred_rollout(input, pool));
+                partial_join::note_skipped_members(input, plan, pool);
+                if is_queryable() {
+                    partial_join::wait_for_survivors(input, plan, name, pool);
+                }
+                return;
+            }
+            Self::Apply(change, restart) => {
+                let rolled_out =
+                    Until::RolledOut { object: set.clone(), replicas: pool.replicas() };
+                let completion =
+                    (if restarts { synced } else { rolled_out }, durations::ready_seconds(pool));
+                let applied =
+                    add_change_step(input, plan, (set, change), after, completion, restarts);
+                if let Some(restart) = restart {
+                    restart.steps(input, plan, applied.into_iter().collect());
+                }
+            }
+            Self::Recover(restart) => {
+                if let Some(restart) = restart {
+                    restart.steps(input, plan, after.clone());
+                }
+                if !restarts {
+                    if partial_join::skip_lost_members(input, plan, (name, cluster), pool) {
+                        return;
+                    }
+                    waits::wait_rolled_out(plan, pool, pool.replicas(), waits::NEEDED_LATER, after);
+                }
+            }
+        }
+        if is_queryable() {
+            let because = "a pod can be ready before it has joined the database";
+            waits::wait_joined(input, plan, name, pool, because);
+        }
+    }
+}
+
+/// Adds the step that creates or updates an object. If `restarts_follow`, later restart steps are marked as risky instead.
+fn add_change_step(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (key, change): (&ObjectKey, &Change),
+    after: BTreeSet<StepId>,
+    (until, timeout_seconds): (Until, u64),
+    restarts_follow: bool,
+) -> Option<StepId> {
+    let object = input.desired.objects.get(key)?;
+    let live = input.observed.objects.get(key);
+    if let (ChangeOperation::Replace, Some(live)) = (change.operation, live) {
+        let completion = (until, timeout_seconds);
+        return Some(recreate_set::steps(
+            input,
+            plan,
+            (key, object, live),
+            change,
+            after,
+            completion,
+        ));
+    }
+    let orphaned = orphans::for_stateful_set(input, key);
+    let first = orphaned.first().map(|(_, pod)| &*pod.value);
+    let manifest = recreate_set::with_restart_annotation(first, object.manifest.clone());
+    let because = change.reason.clone();
+    let (id, verb, action, expects) = match (change.operation, live) {
+        (ChangeOperation::Create, _) => (
+            create_id(key),
+            "create",
+            Action::Create { object: key.clone(), manifest },
+            Expect::Absent { object: key.clone() },
+        ),
+        (ChangeOperation::Update, Some(live)) => {
+            let (uid, digest) = (live.uid().to_owned(), fields::digest(&manifest, &live.value));
+            let force = change.fields.iter().any(|field| field.drifted_by.is_some());
+            let object = key.clone();
+            let expect =
+                Expect::Unchanged { object: key.clone(), uid: uid.clone(), digest: digest.clone() };
+            let action = Action::Update { object, uid, digest, manifest, force };
+            (update_id(key), "update", action, expect)
+        }
+        _ => return None,
+    };
+    let restarts = change.operation == ChangeOperation::Update
+        && change.fields.iter().any(|field| restarts_members(input, key, field));
+    let risk = match (restarts, object.exposes) {
+        _ if restarts_follow => Risk::None,
+        (true, _) => Risk::Restarts,
+        (false, true) => Risk::Exposes,
+        (false, false) => Risk::None,
+    };
+    let title = match orphaned.is_empty() {
+        true => format!("{verb} {key}"),
+        false => format!("{verb} {key} and adopt its running pods"),
+    };
+    let mut expects = vec![expects];
+    if restarts {
+        let ready = quorum::ready_before_restart(input, key).into_iter();
+        expects.extend(ready.map(|object| Expect::Ready { object }));
+        expects.extend(database::expect_still_unready(input, key));
+    }
+    let bytes = 0;
+    let step = Step { action, title, because, expects, after, until, timeout_seconds, risk, bytes };
+    Some(stateful_set::add_step(input, plan, (key, id), step))
+}

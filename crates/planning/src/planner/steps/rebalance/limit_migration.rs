@@ -1,0 +1,60 @@
+//! Applies the stack's migration speed limit before the first region move, and resets it after the last.
+
+use std::collections::BTreeSet;
+
+use db_engine::drivers::driver;
+use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
+
+use crate::desired::DesiredCluster;
+use crate::planner::draft::PlanDraft;
+use crate::planner::input::PlanInput;
+use crate::planner::steps::databases::change_database;
+
+/// Adds steps that set the migration speed limit before `moves` and reset it afterwards. Also resets a limit that an interrupted
+/// apply left set. Returns the step that the moves must wait for.
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+    moves: &BTreeSet<StepId>,
+) -> Option<StepId> {
+    let limit = input.stack.clusters.get(name).and_then(|it| it.migration_speed);
+    let limit = limit.filter(|_| !moves.is_empty());
+    let entry = input.observed.inventory.as_ref().and_then(|it| it.clusters.get(name));
+    if input.observed.topology(name).is_none()
+        || limit.is_none() && !entry.is_some_and(|it| it.is_migration_limited)
+    {
+        return None;
+    }
+    let (scope, reset) = ((name, cluster), StepId::from(StepName::ResetMigration(name)));
+    // Reset a leftover limit first, or it would slow down moves that are no longer limited.
+    let first = match limit {
+        Some(_) => StepId::from(StepName::LimitMigration(name)),
+        None => reset.clone(),
+    };
+    let is_first = |id: &&StepId| !plan.steps.dependencies(id).any(|it| moves.contains(it));
+    let before = moves.iter().filter(is_first).flat_map(|id| plan.steps.dependencies(id));
+    let before = before.cloned().map(StepId::if_planned).collect();
+    add_limit_step(input, plan, scope, (first.clone(), limit.map(|it| it.bytes())), before);
+    if limit.is_some() {
+        add_limit_step(input, plan, scope, (reset, None), moves.clone());
+    }
+    Some(first.if_planned())
+}
+
+fn add_limit_step(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+    (id, limit): (StepId, Option<u64>),
+    after: BTreeSet<StepId>,
+) {
+    let Some(declared) = input.stack.clusters.get(name) else { return };
+    let change = driver(declared.engine).limit_migration(&declared.settings, limit);
+    let Some(change) = change else { return };
+    let Some(pool) = cluster.pools.iter().find(|pool| pool.role.stores_data()) else { return };
+    if let Some(step) = change_database::step(input, cluster, (name, pool), change, after) {
+        // No database reports its limit. All members have applied it once the statement returns.
+        plan.add_step(id, Step { until: Until::Accepted, ..step });
+    }
+}

@@ -1,0 +1,374 @@
+//! Rebalances region groups onto members with less than their share, if the pool's `scale_out` requests it. tsinfra chooses the
+//! targets. Moves run after all other steps, with the concurrency of `EngineInfo::max_concurrent_moves`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::cluster::ScaleOut;
+use db_engine::database_change::DatabaseCondition;
+use db_engine::drivers::driver;
+use db_engine::engine::{GroupMove, Topology, host};
+use db_engine::placement::fill::{PlacementOutcome, fill};
+use db_engine::placement::layout::{Layout, MoveRole};
+use db_engine::placement::separation::Separation;
+use db_engine::placement::separation_loss::{FailureDomain, SeparationLoss};
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::region_impact::{MoveSummary, RegionMove};
+use tsinfra_model::plan::step::{Expect, Risk, Step, StepId, StepName, Until};
+use tsinfra_model::wording::bytes as size;
+
+use crate::desired::{DesiredCluster, DesiredPool};
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::regions::shares::{
+    PlannedMoves, {self},
+};
+use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE};
+use crate::planner::facts::databases::versions;
+use crate::planner::facts::membership::durations::move_seconds;
+use crate::planner::facts::membership::members;
+use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::colocation::{Colocation, ColocationCause, consent_address};
+use crate::planner::steps::databases::change_database;
+use crate::planner::steps::waits;
+
+/// Rebalancing that would move less than this is skipped. Each move pauses the writes to its region for several seconds, and a
+/// flush or a compaction can change a region's size by about this much.
+const IMBALANCE_MIN_BYTES: u64 = 64 << 20;
+
+/// Plans replica moves that rebalance a pool if it gains members or is far out of balance, as after an interrupted apply. If the
+/// moves cannot run now, adds a note with the reason.
+pub fn plan_moves(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+    regions: &RegionContext<'_>,
+    departing: &BTreeSet<u32>,
+) -> Option<PlannedMoves> {
+    let joining = regions.joining;
+    let topology = input.observed.topology(name)?;
+    let declared = input.stack.clusters.get(name)?;
+    let filled = shares::members_of(declared, cluster, |choice| choice != ScaleOut::None);
+    let engine = driver(declared.engine);
+    let can_move =
+        engine.check_scale_out(ScaleOut::Migrate, &declared.settings, Some(topology)).is_ok();
+    if filled.is_empty() || !can_move || plan.replaces.is_some() {
+        return None;
+    }
+    let mut layout = shares::rebalance_layout(regions, &filled);
+    let gains_members = joining.iter().any(|(address, _)| filled.contains(address));
+    if !gains_members && (!departing.is_empty() || !shares::has_underfilled_member(&layout)) {
+        return None;
+    }
+    let has_empty_member = shares::has_empty_member(&layout, regions);
+    let moved = shares::moved_groups(regions);
+    if !moved.is_empty() {
+        layout.pin(&moved);
+    }
+    let wanted = shares::balance_goal(&layout, TOLERANCE);
+    let mut outcome = fill(&layout, wanted).ok()?;
+    // If sizes are known, moving an empty group (IoTDB's schema regions) does not improve the balance.
+    outcome.moves.retain(|replica_move| !regions.replica_map.has_sizes || replica_move.bytes > 0);
+    outcome.moves.retain(|replica_move| !moved.contains(&replica_move.group));
+    // A new member needs regions of any size, because the regions determine where new rows go.
+    let bytes: u64 = outcome.moves.iter().map(|replica_move| replica_move.bytes).sum();
+    if regions.replica_map.has_sizes
+        && bytes < IMBALANCE_MIN_BYTES
+        && !gains_members
+        && !has_empty_member
+    {
+        return None;
+    }
+    let colocations = SeparationLoss::from_moves(&layout, &outcome.moves);
+    let mut filling = PlannedMoves { layout, goal: wanted, outcome };
+    // Balance is no reason to give up separation, with or without consent.
+    filling.drop_groups(&colocations);
+    let note_prefix = "Data cannot be rebalanced yet";
+    runnable_moves(input, plan, (name, cluster), (regions, departing), (filling, note_prefix))
+}
+
+/// Returns the replica moves that the database can run now, and adds waits for starting members. If no move can run, adds a note
+/// with the reason. The note starts with `note_prefix` if the database's state blocks the moves.
+pub fn runnable_moves(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+    (regions, departing): (&RegionContext<'_>, &BTreeSet<u32>),
+    (mut filling, note_prefix): (PlannedMoves, &str),
+) -> Option<PlannedMoves> {
+    let topology = input.observed.topology(name)?;
+    filling
+        .outcome
+        .moves
+        .retain(|replica_move| is_group_stable(topology, regions, replica_move.group));
+    if filling.outcome.moves.is_empty() {
+        return None;
+    }
+    // A move from an interrupted apply will finish, and the layout already includes it.
+    let mut expected = topology.clone();
+    expected.busy.retain(|change| !driver(cluster.database.engine).is_group_move(change));
+    let storing = || cluster.pools.iter().filter(|pool| pool.role.stores_data());
+    let note_text = match departing.is_empty() {
+        true => move_blocker(plan, (name, &expected), regions, (&filling.layout, &filling.outcome))
+            .map(|why| format!("{note_prefix}: {why}.")),
+        false => Some(
+            "Rebalancing is deferred to the next plan, because this plan removes members."
+                .to_owned(),
+        ),
+    };
+    if let Some(note_text) = note_text {
+        plan.findings.note_for(storing().map(|pool| &pool.stateful_set), note_text);
+        return None;
+    }
+    // Members from an earlier apply may still be starting.
+    for pool in storing().filter(|pool| !members::is_rolled_out(input, pool)) {
+        let because = "a pod can be ready before it has joined the database";
+        waits::ensure_pool_wait(input, plan, name, pool, because);
+    }
+    let cause = ColocationCause::for_moves(regions.locations);
+    if let ColocationCause::Unscheduled(pods) = &cause {
+        let note = format!(
+            "Replicas will move in a second plan, after Kubernetes has scheduled {pods}. tsinfra needs each pod's node \
+             and zone to keep replicas apart. `tsinfra apply STACK` continues with the second plan."
+        );
+        plan.findings.note_for(storing().map(|pool| &pool.stateful_set), note);
+        return None;
+    }
+    let colocations = filling.closer(regions.locations);
+    let (is_allowed, found) =
+        Colocation::new(name, &colocations, cause).allows(input, "Some moves are skipped");
+    plan.findings.merge(found);
+    if !is_allowed {
+        filling.drop_groups(&colocations);
+    }
+    (!filling.outcome.moves.is_empty()).then_some(filling)
+}
+
+/// True if a region group has a leader and no running move, so that the locations of its replicas are known.
+pub fn is_group_stable(topology: &Topology, regions: &RegionContext<'_>, group: u32) -> bool {
+    let id = regions.replica_map.groups.get(group as usize);
+    topology.groups.is_empty() || id.is_none_or(|id| topology.groups.contains_key(id))
+}
+
+/// Returns why replica moves are blocked: the database cannot run them now, or they would be invalid by the time they run.
+pub fn move_blocker(
+    plan: &PlanDraft,
+    (name, topology): (&str, &Topology),
+    regions: &RegionContext<'_>,
+    (layout, outcome): (&Layout, &PlacementOutcome),
+) -> Option<String> {
+    if let Some(change) = topology.busy.first() {
+        return Some(format!(
+            "the database is still running `{change}`. Plan again after that operation finishes"
+        ));
+    }
+    let replica_map = regions.replica_map;
+    let mut members = replica_map.members.iter().zip(layout.members());
+    if let Some((address, _)) = members.find(|(_, it)| it.move_role == MoveRole::Frozen) {
+        let status = topology.members.get(address).map_or("down", |member| &member.status);
+        return Some(format!(
+            "{} is {status}. Plan again after the member has recovered",
+            host(address)
+        ));
+    }
+    let altered = plan.steps.about([name]).into_iter().find_map(|(_, step)| match &step.until {
+        Until::Database {
+            cluster,
+            fact: DatabaseCondition::DatabaseReady { database, replicas, .. },
+        } if cluster == name => {
+            let seen = topology.databases.get(database)?;
+            (seen.replicas != *replicas).then_some(database)
+        }
+        _ => None,
+    });
+    if let Some(database) = altered {
+        return Some(format!("the replica count of database `{database}` must change first"));
+    }
+    // Assume that a new member has the lowest limit of the others, until it joins and reports its own.
+    let limit = |address: &String| topology.members.get(address)?.regions_max;
+    let default_limit =
+        replica_map.members.iter().filter_map(limit).filter(|limit| *limit > 0).min();
+    let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
+    let move_targets = outcome.moves.iter().map(|replica_move| replica_move.to);
+    let targets: BTreeSet<u32> = move_targets.clone().collect();
+    let existing = layout.all_holders().iter().copied().filter(|index| targets.contains(index));
+    move_targets.chain(existing).for_each(|index| *counts.entry(index).or_default() += 1);
+    counts.into_iter().find_map(|(index, count)| {
+        let address = regions.address(index)?;
+        let limit = limit(address).or(default_limit).filter(|limit| count > *limit)?;
+        Some(format!(
+            "{} would hold {count} replicas, which exceeds its limit of {limit}. Raise the limit, or plan again after \
+             all members have joined",
+            host(address)
+        ))
+    })
+}
+
+/// Adds a step for each replica move, in scheduled order, and returns the last steps. A group's replicas move one at a time.
+/// Given several targets at once, the database could choose an order that temporarily colocates two replicas.
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+    (regions, filling): (&RegionContext<'_>, &PlannedMoves),
+    moving: &MoveSummary,
+    after: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    let Some(declared) = input.stack.clusters.get(name) else { return after };
+    let (layout, all) = (&filling.layout, &filling.outcome.moves);
+    let mut queues = MoveQueues::new(after, driver(declared.engine).info().max_concurrent_moves);
+    let round = |indexes: &Vec<usize>| indexes.iter().map(|it| moving.moves[*it].round).min();
+    let is_checked = |domain| !input.consents.contains(&consent_address(input.stack, name, domain));
+    let nodes = is_checked(FailureDomain::Host);
+    let zones = is_checked(FailureDomain::Zone) && Separation::widest(layout) == Separation::Zones;
+    let mut groups = filling.by_group();
+    groups.sort_by_key(round);
+    for indexes in groups {
+        let group = all[indexes[0]].group;
+        let database = &regions.replica_map.databases[layout.group(group).database as usize];
+        let holders = layout.holders(group).iter();
+        let mut now: BTreeSet<String> =
+            holders.filter_map(|it| regions.address(*it).cloned()).collect();
+        let mut previous = None;
+        for index in indexes {
+            let (replica_move, RegionMove { from, to, because, .. }) =
+                (all[index], &moving.moves[index]);
+            let Some((source, target)) =
+                regions.address(replica_move.from).zip(regions.address(replica_move.to))
+            else {
+                return queues.last();
+            };
+            let has_target = |pool: &&DesiredPool| pool.addresses.contains(target);
+            let Some(pool) = cluster.pools.iter().find(has_target) else { return queues.last() };
+            let then = now.iter().filter(|it| *it != source).chain([target]).cloned().collect();
+            let group = regions.replica_map.groups[group as usize];
+            let version = versions::release(input, declared);
+            let moved = GroupMove { group, database, version, from: &now, to: &then };
+            let holds = match regions.replica_map.has_sizes {
+                true => format!(" ({})", size(replica_move.bytes)),
+                false => String::new(),
+            };
+            for mut change in driver(declared.engine).move_group(&moved, because) {
+                change.title = format!("{}{holds} of {database} from {from} to {to}", change.title);
+                let mut change_name = change.name.clone();
+                if plan.steps.contains(&StepName::Execute(name, &change_name).into()) {
+                    change_name = format!("{change_name}/{}", host(target));
+                }
+                let busy = [source, target];
+                let after = queues.dependencies(&busy);
+                let step = change_database::step(input, cluster, (name, pool), change, after);
+                let Some(step) = step else { return queues.last() };
+                let timeout_seconds = move_seconds(input, name, replica_move.bytes);
+                let mut step = Step { timeout_seconds, risk: Risk::Moves, ..step };
+                if queues.concurrency.is_some() {
+                    let (object, cluster) = (pool.stateful_set.clone(), name.to_owned());
+                    step.expects = vec![Expect::OnlyMoves { object, cluster }];
+                }
+                let storing = cluster.pools.iter().filter(|pool| pool.role.stores_data());
+                step.expects.extend(
+                    storing.map(|pool| Expect::Ready { object: pool.stateful_set.clone() }),
+                );
+                let pod = |address: &String| members::pod_at(pool, address);
+                let others: Vec<ObjectKey> =
+                    now.iter().filter(|it| *it != source).map(pod).collect();
+                if !others.is_empty() && (nodes || zones) {
+                    let (object, from) = (pod(target), pod(source));
+                    step.expects.push(Expect::ReplicasSeparated {
+                        object,
+                        from,
+                        others,
+                        nodes,
+                        zones,
+                    });
+                }
+                // A region group takes one change at a time.
+                step.after.extend(previous);
+                let id = plan.add_statement(name, &change_name, step);
+                queues.push(&busy, &id);
+                previous = Some(id);
+            }
+            now = then;
+        }
+    }
+    queues.last()
+}
+
+/// Orders replica moves with queues: each move waits for the previous move in its queues. Sequential moves share one queue.
+/// Otherwise, each member has one queue per concurrent move, and a move joins one at its source and one at its target.
+struct MoveQueues {
+    concurrency: Option<u32>,
+    /// The steps that precede all moves.
+    first: BTreeSet<StepId>,
+    /// The number of moves per member so far.
+    counts: BTreeMap<String, u32>,
+    /// The latest move, by member and queue index. The member name is empty for the single shared queue.
+    last: BTreeMap<(String, u32), StepId>,
+}
+
+impl MoveQueues {
+    fn new(first: BTreeSet<StepId>, concurrency: Option<u32>) -> Self {
+        Self { concurrency, first, counts: BTreeMap::new(), last: BTreeMap::new() }
+    }
+
+    /// Returns the queues that the next replica move between `members` joins, as (member, queue index).
+    fn next_queues(&self, members: &[&String]) -> Vec<(String, u32)> {
+        let Some(concurrency) = self.concurrency else { return vec![(String::new(), 0)] };
+        let count = |member: &String| self.counts.get(member).copied().unwrap_or(0);
+        members.iter().map(|it| ((*it).clone(), count(it) % concurrency.max(1))).collect()
+    }
+
+    fn dependencies(&self, members: &[&String]) -> BTreeSet<StepId> {
+        let queues = self.next_queues(members).into_iter();
+        let last: BTreeSet<StepId> = queues.filter_map(|it| self.last.get(&it).cloned()).collect();
+        if last.is_empty() { self.first.clone() } else { last }
+    }
+
+    fn push(&mut self, members: &[&String], id: &StepId) {
+        for queue in self.next_queues(members) {
+            self.last.insert(queue, id.clone());
+        }
+        for member in members {
+            *self.counts.entry((*member).clone()).or_default() += 1;
+        }
+    }
+
+    /// Returns the last move of each queue, for later steps to wait for. Without moves, returns the steps that precede all moves.
+    fn last(self) -> BTreeSet<StepId> {
+        if self.last.is_empty() { self.first } else { self.last.into_values().collect() }
+    }
+}
+
+/// The dependencies of the first moves: the cluster's other steps, and a wait for an idle database.
+pub fn prepare_moves(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+) -> BTreeSet<StepId> {
+    let after = last_cluster_steps(plan, name, cluster);
+    match waits::idle_waits(plan, name).is_empty() {
+        true => waits::wait_idle(input, plan, (name, "moves"), 0, after),
+        false => after,
+    }
+}
+
+/// The last steps that affect a cluster's members, volumes or databases. Replica moves start only after these steps.
+pub fn last_cluster_steps(
+    plan: &PlanDraft,
+    name: &str,
+    cluster: &DesiredCluster,
+) -> BTreeSet<StepId> {
+    let belongs_to_cluster = |key: &ObjectKey| {
+        cluster.pools.iter().any(|pool| pool.names.set_of(key).as_ref() == Some(&pool.stateful_set))
+    };
+    let waits = |until: &Until| match until {
+        Until::RolledOut { object, .. } => belongs_to_cluster(object),
+        Until::Joined { cluster, .. } | Until::Database { cluster, .. } => cluster == name,
+        _ => false,
+    };
+    let sets = cluster.pools.iter().map(|pool| pool.stateful_set.name.as_str());
+    let mut before = plan.steps.about(sets.chain([name]));
+    before.retain(|(_, step)| {
+        step.action.object().is_some_and(belongs_to_cluster) || waits(&step.until)
+    });
+    let earlier: BTreeSet<&StepId> =
+        before.iter().flat_map(|(id, _)| plan.steps.dependencies(id)).collect();
+    before.iter().map(|(id, _)| *id).filter(|id| !earlier.contains(id)).cloned().collect()
+}

@@ -1,0 +1,237 @@
+//! Plans region moves and reports their impact during scale-out and scale-in.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::ScaleOut;
+use db_engine::drivers::driver;
+use db_engine::placement::evacuate::EvacuationError;
+use tsinfra_model::observed::ReplicaMapView;
+use tsinfra_model::plan::region_impact::{MoveSummary, RegionImpact};
+use tsinfra_model::plan::step::StepId;
+
+use crate::desired::DesiredCluster;
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::locations::Locations;
+use crate::planner::facts::databases::regions::shares::{
+    PlannedMoves, {self},
+};
+use crate::planner::facts::databases::regions::{
+    RegionContext, moves, {self},
+};
+use crate::planner::facts::membership::{members, retired_pools};
+use crate::planner::input::PlanInput;
+use crate::planner::rules::membership::removals;
+use crate::planner::steps::rebalance::{
+    clear_compute_pools, move_regions, raise_group_counts, separate_replicas, split_regions,
+};
+use crate::planner::steps::scale_in::{check_removals, empty_members};
+
+/// Predicts which members receive the replicas of the members being removed. Computed before the removal steps are planned.
+pub struct EvacuationForecast {
+    result: Result<(RegionImpact, Option<PlannedMoves>), EvacuationError>,
+    /// Whether the plan moves the replicas itself, provided that the database is idle by then.
+    pub can_empty: bool,
+}
+
+/// Calls `action` with a cluster's replica placement and its departing members, if the database reported any groups.
+fn with_regions<T>(
+    input: &PlanInput<'_>,
+    (name, cluster): (&str, &DesiredCluster),
+    action: impl FnOnce(&RegionContext<'_>, &BTreeSet<u32>) -> Option<T>,
+) -> Option<T> {
+    let replica_map = match input.observed.replica_maps.get(name)? {
+        ReplicaMapView::Available(replica_map) if !replica_map.groups.is_empty() => replica_map,
+        _ => return None,
+    };
+    let (replica_map, joining, departing) =
+        regions::expected_layout(input, (name, cluster), replica_map);
+    let context = RegionContext {
+        input,
+        cluster: name,
+        engine: cluster.database.engine,
+        replica_map: &replica_map,
+        joining: &joining,
+        locations: &Locations::new(input, name, cluster, &replica_map),
+        future_groups: &[],
+        chooses_targets: false,
+    };
+    action(&context, &departing)
+}
+
+/// Predicts where the replicas of drained members will go. Returns `None` if this plan drains no member of the cluster.
+pub fn forecast_evacuation(
+    input: &PlanInput<'_>,
+    plan: &PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+) -> Option<EvacuationForecast> {
+    with_regions(input, (name, cluster), |context, departing| {
+        let shrinks = cluster.pools.iter().any(|pool| members::shrinks(input, pool));
+        if departing.is_empty()
+            || !regions::may_move((input.stack, input.desired, input.observed), name, cluster)
+            || !shrinks && retired_pools::awaits_members(input, name, cluster)
+        {
+            return None;
+        }
+        let chooses_targets = regions::can_choose_targets(input, name);
+        let context = RegionContext { chooses_targets, ..*context };
+        let result = regions::impact(&context, departing);
+        let can_empty = matches!(&result, Ok((RegionImpact { moving: Some(_), .. }, Some(moves)))
+            if chooses_targets && empty_members::check(plan, (&context, moves), true, true).is_ok());
+        Some(EvacuationForecast { result, can_empty })
+    })
+}
+
+/// Plans and reports the replica moves for a scale-out or scale-in. Refuses to remove a member if its replicas have no target, or
+/// may end up on a node or zone with another replica. Returns the last moves off the members being removed.
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+    evacuation: Option<EvacuationForecast>,
+) -> Option<BTreeSet<StepId>> {
+    let may_move =
+        || regions::may_move((input.stack, input.desired, input.observed), name, cluster);
+    if let Some(ReplicaMapView::Unavailable { why }) = input.observed.replica_maps.get(name) {
+        if may_move() {
+            plan.findings.merge(removals::warn_unknown_placement(input, name, why));
+        }
+        check_removals::check_without_placement(input, plan, (name, cluster));
+    }
+    let impacts = plan.impacts.len();
+    let drained = with_regions(input, (name, cluster), |context, departing| {
+        if may_move() && !departing.is_empty() {
+            return drain(plan, cluster, context, departing, evacuation?);
+        }
+        // Separation comes before balance. A follow-up plan rebalances, and keeps the replicas apart.
+        let separates = departing.is_empty() && separate(plan, cluster, context);
+        if may_move() && !separates {
+            fill(plan, cluster, context);
+        }
+        check_removals::check_with_placement(plan, cluster, context, "the member has failed");
+        None
+    });
+    // A plan that changes the placement describes the co-located groups in its impact.
+    if plan.impacts.len() == impacts {
+        separate_replicas::report(input, plan, cluster);
+    }
+    drained
+}
+
+/// Separates the replicas that share a node or a zone, if the stack requires that. Returns whether any replica moves.
+fn separate(plan: &mut PlanDraft, cluster: &DesiredCluster, context: &RegionContext<'_>) -> bool {
+    let Some(moves) = separate_replicas::plan_moves(plan, cluster, context) else { return false };
+    let mut moving = summarize(context, &moves);
+    for (index, one) in moving.moves.iter_mut().enumerate() {
+        one.because = separate_replicas::reason(context, &moves, index);
+    }
+    let impact = add_moves(plan, cluster, context, &moves, moving);
+    plan.impacts.push(RegionImpact { separates: true, ..impact });
+    true
+}
+
+/// Schedules and describes moves whose targets tsinfra has chosen.
+fn summarize(context: &RegionContext<'_>, planned: &PlannedMoves) -> MoveSummary {
+    let PlannedMoves { layout, goal, outcome } = planned;
+    let ordered = match driver(context.engine).info().max_concurrent_moves {
+        Some(at_once) => moves::schedule(layout, &outcome.moves, at_once),
+        None => planned.schedule(),
+    };
+    let decided = RegionContext { chooses_targets: true, ..*context };
+    moves::summarize_moves(&decided, layout, *goal, (outcome, &ordered))
+}
+
+/// Adds the steps for moves that follow all other changes to the cluster, and returns their impact.
+fn add_moves(
+    plan: &mut PlanDraft,
+    cluster: &DesiredCluster,
+    context: &RegionContext<'_>,
+    planned: &PlannedMoves,
+    moving: MoveSummary,
+) -> RegionImpact {
+    let (input, named_cluster) = (context.input, (context.cluster, cluster));
+    let after = move_regions::prepare_moves(input, plan, named_cluster);
+    move_regions::steps(input, plan, named_cluster, (context, planned), &moving, after);
+    RegionImpact { moving: Some(moving), ..regions::base_impact(context, &BTreeSet::new()) }
+}
+
+/// Rebalances a cluster by splitting or moving region groups. Used only if the plan removes no member.
+fn fill(plan: &mut PlanDraft, cluster: &DesiredCluster, context: &RegionContext<'_>) {
+    let (input, named_cluster, departing) =
+        (context.input, (context.cluster, cluster), &BTreeSet::new());
+    let is_split = split_regions::steps(input, plan, named_cluster, context, departing);
+    let group_counts = raise_group_counts::steps(input, plan, named_cluster, context, departing);
+    let context = RegionContext { future_groups: &group_counts, ..*context };
+    let filling = if is_split { None } else { due_moves(plan, cluster, &context, departing) };
+    if let Some(filling) = filling {
+        let impact = add_moves(plan, cluster, &context, &filling, summarize(&context, &filling));
+        plan.impacts.push(impact);
+    } else if is_filled_later(cluster, &context) {
+        plan.impacts.push(regions::base_impact(&context, departing));
+    } else if !context.joining.is_empty() {
+        plan.impacts.extend(regions::impact(&context, departing).ok().map(|(impact, _)| impact));
+    }
+}
+
+fn due_moves(
+    plan: &mut PlanDraft,
+    cluster: &DesiredCluster,
+    context: &RegionContext<'_>,
+    departing: &BTreeSet<u32>,
+) -> Option<PlannedMoves> {
+    let named_cluster = (context.cluster, cluster);
+    clear_compute_pools::plan_moves(context.input, plan, named_cluster, context, departing).or_else(
+        || move_regions::plan_moves(context.input, plan, named_cluster, context, departing),
+    )
+}
+
+/// True if only the next plan can move data to new members, because pods are unscheduled. A forecast now would mislead.
+fn is_filled_later(cluster: &DesiredCluster, context: &RegionContext<'_>) -> bool {
+    let Some(declared) = context.input.stack.clusters.get(context.cluster) else { return false };
+    let filled = shares::members_of(declared, cluster, |choice| choice != ScaleOut::None);
+    !context.locations.unscheduled.is_empty()
+        && context.joining.iter().any(|(it, _)| filled.contains(it))
+}
+
+/// Drains the members that are being removed. Returns the last moves.
+fn drain(
+    plan: &mut PlanDraft,
+    cluster: &DesiredCluster,
+    context: &RegionContext<'_>,
+    departing: &BTreeSet<u32>,
+    evacuation: EvacuationForecast,
+) -> Option<BTreeSet<StepId>> {
+    let (input, named_cluster) = (context.input, (context.cluster, cluster));
+    let group_counts = raise_group_counts::steps(input, plan, named_cluster, context, departing);
+    // No other move runs during a drain. This call only adds the notes about skipped moves.
+    let with_counts = RegionContext { future_groups: &group_counts, ..*context };
+    due_moves(plan, cluster, &with_counts, departing);
+    let context = RegionContext {
+        chooses_targets: regions::can_choose_targets(input, context.cluster),
+        ..*context
+    };
+    let refuse = |error: &EvacuationError| {
+        // Another rule may have refused this removal already.
+        if !removals::is_refused(&plan.findings, &context) {
+            plan.findings.merge(removals::refuse_no_target(&context, error));
+        }
+    };
+    let (impact, filling) = evacuation.result.inspect_err(refuse).ok()?;
+    let drained =
+        match filling.as_ref().zip(impact.moving.as_ref()).filter(|_| context.chooses_targets) {
+            Some((filling, moving)) => {
+                empty_members::steps(input, plan, named_cluster, (&context, filling), moving)
+            }
+            None => Err("the database does not support choosing target members".to_owned()),
+        };
+    if let Err(why) = &drained {
+        check_removals::check_with_placement(plan, cluster, &context, why);
+    }
+    let waits = drained.is_err()
+        && !retired_pools::awaited_pods(input, context.cluster, cluster).is_empty();
+    plan.impacts.push(if waits {
+        regions::base_impact(&context, &BTreeSet::new())
+    } else {
+        impact
+    });
+    drained.ok()
+}

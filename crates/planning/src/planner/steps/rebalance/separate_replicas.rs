@@ -1,0 +1,147 @@
+//! Moves replicas apart in a cluster with `spread`. IoTDB and TDengine place new replicas without regard to nodes or zones.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::ScaleOut;
+use db_engine::drivers::driver;
+use db_engine::placement::fill::PlacementGoal;
+use db_engine::placement::separate::separate;
+use db_engine::placement::separation::Separation;
+use db_engine::placement::separation_loss::FailureDomain;
+use tsinfra_model::stack::RequestedOperation;
+use tsinfra_model::wording::{count, summarize_names};
+
+use crate::desired::DesiredCluster;
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::locations::Locations;
+use crate::planner::facts::databases::regions::separation::{
+    movable_replicas, place, required_domain,
+};
+use crate::planner::facts::databases::regions::shares::PlannedMoves;
+use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE, layout};
+use crate::planner::facts::databases::replication::unrepaired;
+use crate::planner::input::PlanInput;
+use crate::planner::steps::rebalance::move_regions::{last_cluster_steps, runnable_moves};
+
+/// Plans the moves that separate co-located replicas. If the moves cannot run now, adds a note with the reason.
+pub fn plan_moves(
+    plan: &mut PlanDraft,
+    cluster: &DesiredCluster,
+    regions: &RegionContext<'_>,
+) -> Option<PlannedMoves> {
+    let (input, name) = (regions.input, regions.cluster);
+    let domain = required_domain(input.stack, name)?;
+    if !matches!(input.stack.requested, RequestedOperation::Nothing | RequestedOperation::Drill(_))
+        || !regions.joining.is_empty()
+    {
+        return None;
+    }
+    let layout = regions.layout();
+    // Any replica may be the source of a copy, so a target needs room for the largest.
+    let layout = layout.with_uniform_sizes().unwrap_or(layout);
+    let repair = separate(&layout, domain);
+    let widest = Separation::widest(&layout);
+    let shared = if widest == Separation::Zones { domain } else { FailureDomain::Host };
+    if repair.without_room > 0 {
+        let fix = "No suitable member has enough free space. Increase `size` or add members.";
+        warn(input, plan, cluster, (repair.without_room, shared), fix);
+    }
+    if repair.groups == 0 {
+        return None;
+    }
+    if let Some(why) = blocker(input, plan, cluster) {
+        warn(input, plan, cluster, (repair.groups, shared), &why);
+        return None;
+    }
+    let goal = PlacementGoal { separation: widest, tolerance: TOLERANCE };
+    let moves = PlannedMoves { layout, goal, outcome: repair.outcome };
+    let note_prefix = "Replicas that share a node or a zone cannot be separated yet";
+    runnable_moves(input, plan, (name, cluster), (regions, &BTreeSet::new()), (moves, note_prefix))
+}
+
+/// Explains in sentences why this plan must not separate replicas.
+fn blocker(input: &PlanInput<'_>, plan: &PlanDraft, cluster: &DesiredCluster) -> Option<String> {
+    let name = &cluster.database.cluster;
+    let (settings, topology) =
+        (&input.stack.clusters.get(name)?.settings, input.observed.topology(name));
+    if let Err(why) =
+        driver(cluster.database.engine).check_scale_out(ScaleOut::Migrate, settings, topology)
+    {
+        return Some(format!("tsinfra cannot move the replicas: {}.", why.reason));
+    }
+    let damaged = unrepaired(input.observed, &cluster.database);
+    if !damaged.is_empty() {
+        let names = summarize_names(&Vec::from_iter(damaged.iter().map(String::as_str)));
+        return Some(format!(
+            "A move could lose rows, because {names} stopped uncleanly. Run `tsinfra repair STACK` first."
+        ));
+    }
+    // A restarted pod may run on a different node, which would make the moves useless or harmful.
+    (!last_cluster_steps(plan, name, cluster).is_empty()).then(|| {
+        "The replicas move apart in a later plan, after the cluster's other changes.".to_owned()
+    })
+}
+
+/// Warns about replicas that `spread` would separate, in a cluster without that key. Also warns if the placement is unreadable in
+/// a cluster with the key.
+pub fn report(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &DesiredCluster) {
+    let name = &cluster.database.cluster;
+    let required = required_domain(input.stack, name);
+    let is_planned = required.is_some()
+        && input.observed.replica_maps.get(name).is_some_and(|it| it.available().is_some());
+    let Some(map) = movable_replicas(input.observed, cluster).filter(|_| !is_planned) else {
+        return;
+    };
+    let layout = layout::build(input, map, &[], &Locations::new(input, name, cluster, map));
+    let (domain, value) = match Separation::widest(&layout) {
+        Separation::Zones if required != Some(FailureDomain::Host) => (FailureDomain::Zone, "zone"),
+        _ => (FailureDomain::Host, "node"),
+    };
+    let repair = separate(&layout, domain);
+    let groups = repair.groups.max(repair.without_room);
+    let fix = match required {
+        Some(_) => "The query for the replicas' sizes failed, so this plan moves none. Plan again."
+            .to_owned(),
+        None => format!("To keep replicas apart, set `spread = \"{value}\"`."),
+    };
+    if groups > 0 {
+        warn(input, plan, cluster, (groups, domain), &fix);
+    }
+}
+
+fn warn(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &DesiredCluster,
+    (groups, domain): (usize, FailureDomain),
+    fix: &str,
+) {
+    let note = format!(
+        "Warning: risk of downtime or data loss. {} of {} {} several replicas {}. {fix}",
+        count(groups, driver(cluster.database.engine).info().terms.group),
+        input.stack.cluster_address(&cluster.database.cluster),
+        if groups == 1 { "has" } else { "have" },
+        place(domain),
+    );
+    let storing = cluster.pools.iter().filter(|pool| pool.role.stores_data());
+    plan.findings.note_for(storing.map(|pool| &pool.stateful_set), note);
+}
+
+/// Returns why a replica moves: the node or zone that its source shares with another replica of its group.
+pub fn reason(regions: &RegionContext<'_>, moves: &PlannedMoves, index: usize) -> String {
+    let (layout, one) = (&moves.layout, moves.outcome.moves[index]);
+    let shared = FailureDomain::ALL.into_iter().find_map(|domain| {
+        let id = |member: u32| domain.id_for(layout.member(member));
+        let mut others = layout.holders(one.group).iter().filter(|it| **it != one.from);
+        Some((*others.find(|it| id(**it) == id(one.from))?, domain))
+    });
+    let neighbour = shared.map(|(other, domain)| {
+        format!(
+            "{} and {} hold replicas {}, and ",
+            regions.name(one.from),
+            regions.name(other),
+            place(domain)
+        )
+    });
+    format!("{}the stack sets `spread`", neighbour.unwrap_or_default())
+}

@@ -1,0 +1,107 @@
+//! Force-removes a failed member from its database. Labels on its PVCs store the progress, so that a later run can resume.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::k8s::object::LABEL_FORCE_REMOVED;
+use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
+
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementWork};
+use crate::planner::facts::membership::durations;
+use crate::planner::input::PlanInput;
+use crate::planner::rules::membership::forced_removals;
+use crate::planner::timeouts::API_TIMEOUT_SECONDS;
+
+pub const BECAUSE: &str = "the member has failed";
+
+/// A PVC label value that starts with this prefix records that a force-removal was sent. The member ID follows the prefix.
+pub const SENT_PREFIX: &str = "told-";
+
+/// Labels a failed member's PVCs with `value`, unless already labeled. `true` marks the member as failed. `told-ID` records that
+/// member ID's force-removal was sent, which the database does not report. Only the last PVC to be deleted gets it.
+pub fn mark_claims(
+    plan: &mut PlanDraft,
+    work: &ReplacementWork<'_>,
+    value: &str,
+    after: &BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    let mut marked = BTreeSet::new();
+    let last = work.claims.last().map(|(claim, _)| claim);
+    for (claim, live) in &work.claims {
+        let current = live.label(LABEL_FORCE_REMOVED);
+        let is_sent = current.is_some_and(|it| it.starts_with(SENT_PREFIX));
+        if current == Some(value)
+            || value == "true" && is_sent
+            || value != "true" && last != Some(claim)
+            || live.is_terminating()
+        {
+            continue;
+        }
+        let labels = [(LABEL_FORCE_REMOVED.to_owned(), Some(value.to_owned()))].into();
+        let (name, title) = match value {
+            "true" => {
+                (StepName::MarkFailed(claim), format!("label {claim} to mark its member as failed"))
+            }
+            _ => (
+                StepName::MarkRemovalStarted(claim),
+                format!("label {claim} to record that the force-removal has started"),
+            ),
+        };
+        let action = Action::Relabel { object: claim.clone(), uid: live.uid().to_owned(), labels };
+        let step = Step::immediate(action, title, BECAUSE, after.clone(), API_TIMEOUT_SECONDS);
+        marked.insert(plan.add_step(name, step));
+    }
+    marked
+}
+
+/// Force-removes the member and waits until the database no longer lists it. Returns the last steps.
+pub fn force_removal(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (lost, work): (&DeadMember<'_>, &ReplacementWork<'_>),
+    mut before: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    let Some((removal, id, regions)) = work.removal.as_ref() else { return before };
+    let (pod, cluster_name, address) =
+        (lost.pod.clone(), lost.name.to_owned(), lost.address.clone());
+    let consequence = forced_removals::describe_effect(removal, *regions);
+    let sent_label = format!("{SENT_PREFIX}{id}");
+    let is_sent =
+        work.claims.iter().any(|(_, it)| it.label(LABEL_FORCE_REMOVED) == Some(&sent_label));
+    if !is_sent {
+        let (object, cluster, address) = (pod.clone(), cluster_name.clone(), address.clone());
+        let action = Action::Execute {
+            member: pod.clone(),
+            database: lost.cluster.database.clone(),
+            statement: removal.statement.clone(),
+        };
+        let (member_title, text) = (lost.pool.title, &removal.statement.text);
+        let title =
+            format!("force-remove failed {member_title} {} ({consequence}): `{text}`", pod.name);
+        let expects = vec![Expect::MemberLost { object, cluster, address, id: *id }];
+        let base = Step::immediate(action, title, BECAUSE, before, API_TIMEOUT_SECONDS);
+        let risk = match (removal.is_data_loss(), regions) {
+            (true, _) => Risk::Deletes,
+            (false, 1..) => Risk::Moves,
+            (false, 0) => base.risk,
+        };
+        before =
+            [plan.add_step(StepName::ForceRemove(&pod), Step { expects, risk, ..base })].into();
+        let marked = mark_claims(plan, work, &sent_label, &before);
+        before = if marked.is_empty() { before } else { marked };
+    } else if let Some((claim, _)) = work.claims.last() {
+        plan.findings.note(format!(
+            "An earlier run started removing {}. If the member's replica count does not decrease, the database has \
+             abandoned the removal. In that case, run `kubectl label --overwrite -n {} pvc {} \
+             {LABEL_FORCE_REMOVED}=true`, then repeat this command.",
+            pod.name, input.stack.namespace, claim.name
+        ));
+    }
+    let size = input.stack.clusters.get(&cluster_name).and_then(|it| it.pools.get(&lost.pool.name));
+    let timeout = durations::drain_seconds(size.map_or(0, |pool| pool.data.size.bytes()));
+    let title = format!("wait until the database no longer lists {} {}", lost.pool.title, pod.name);
+    let until = Until::MemberRemoved { cluster: cluster_name, address, id: *id };
+    let because = "it counts as a member until the removal completes";
+    let step = Step::waiting(title, because, before, until, timeout);
+    [plan.add_step(StepName::ForceRemoved(&pod), step)].into()
+}

@@ -1,0 +1,109 @@
+//! Deletes the PVCs and pod of a force-removed member, so that Kubernetes re-creates them.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::VolumeContent;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::step::{Expect, Step, StepId, StepName, Until};
+
+use crate::planner::draft::{PlanDraft, delete_id};
+use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementWork};
+use crate::planner::facts::objects::nodes::{PodNodeState, node_state};
+use crate::planner::input::PlanInput;
+use crate::planner::steps::replace::force_removal::BECAUSE;
+use crate::planner::steps::teardown::purge_data;
+use crate::planner::steps::teardown::remove::{delete_step, deletion, force_delete_pod};
+use crate::planner::timeouts::{
+    API_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN, VOLUME_DELETE_TIMEOUT_SECONDS,
+};
+
+/// True if a failed member's pod must be deleted. An unscheduled pod can stay: it does not block PVC deletion, and mounts the new
+/// PVCs. The exception is an unscheduled seed pod, which would join itself and bootstrap a new cluster.
+pub fn must_delete(input: &PlanInput<'_>, pod: &LiveObject, is_seed: bool) -> bool {
+    match node_state(input, pod) {
+        PodNodeState::Unscheduled => is_seed && !pod.is_terminating(),
+        PodNodeState::Down => true,
+        PodNodeState::Ready => !pod.is_terminating(),
+    }
+}
+
+/// Deletes a failed member's PVCs, then its `pod`, because the pod keeps the PVCs terminating. Returns the last steps.
+pub fn delete_claims_and_pod(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (lost, work, pod): (&DeadMember<'_>, &ReplacementWork<'_>, Option<&LiveObject>),
+    mut last: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    let member_removed = || Expect::MemberRemoved {
+        object: lost.pod.clone(),
+        cluster: lost.name.to_owned(),
+        address: lost.address.clone(),
+    };
+    for (claim, live) in &work.claims {
+        purge_data::keep_volume(
+            input,
+            plan,
+            claim,
+            live,
+            "a failed member's volume may hold the only copy of some rows",
+        );
+        if !live.is_terminating() {
+            let mut step = deletion(plan, (claim, live), BECAUSE, last);
+            (step.until, step.timeout_seconds) = (Until::Accepted, API_TIMEOUT_SECONDS);
+            step.expects.extend(expect_not_ready(lost, work).into_iter().chain([member_removed()]));
+            last = [plan.add_step(delete_id(claim), step)].into();
+        }
+    }
+    if let Some(pod) = pod {
+        last = [delete_pod(input, plan, (lost, pod), &last, member_removed())].into();
+    }
+    for (claim, live) in &work.claims {
+        let (object, uid) = (claim.clone(), live.uid().to_owned());
+        let title =
+            format!("wait for {} of {} to be deleted", describe_claim(input, claim), lost.pod.name);
+        let until = Until::UidGone { object, uid };
+        let step = Step::waiting(title, BECAUSE, last, until, VOLUME_DELETE_TIMEOUT_SECONDS);
+        last = [plan.add_step(StepName::Replaced(claim), step)].into();
+    }
+    last
+}
+
+pub fn describe_claim(input: &PlanInput<'_>, claim: &ObjectKey) -> String {
+    match input
+        .stack
+        .names
+        .content_of_claim(claim)
+        .filter(|content| *content != VolumeContent::Data)
+    {
+        Some(content) => format!("the {} PVC", content.title()),
+        None => "the PVC".to_owned(),
+    }
+}
+
+/// Returns a precondition that a failed member's pod is still not ready, or `None` if the pod is ready or missing.
+pub fn expect_not_ready(lost: &DeadMember<'_>, work: &ReplacementWork<'_>) -> Option<Expect> {
+    let uid = work.pod.filter(|pod| !pod.is_ready())?.uid().to_owned();
+    Some(Expect::NotReady { object: lost.pod.clone(), uid })
+}
+
+fn delete_pod(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (lost, live): (&DeadMember<'_>, &LiveObject),
+    after: &BTreeSet<StepId>,
+    member_removed: Expect,
+) -> StepId {
+    let (pod, uid) = (lost.pod.clone(), live.uid().to_owned());
+    let until = Until::UidGone { object: pod.clone(), uid: uid.clone() };
+    if node_state(input, live) == PodNodeState::Down {
+        return force_delete_pod(plan, (&pod, live), BECAUSE, member_removed, after.clone(), until);
+    }
+    let not_ready = Expect::NotReady { object: pod.clone(), uid };
+    let expects = (!live.is_ready()).then_some(not_ready).into_iter().chain([member_removed]);
+    let title = format!("delete {pod} so that Kubernetes re-creates it");
+    let step = Step { title, until, ..delete_step((&pod, live), BECAUSE, after.clone()) };
+    let step =
+        Step { expects: expects.collect(), timeout_seconds: STOP_TIMEOUT_SECONDS_MIN, ..step };
+    plan.add_step(delete_id(&pod), step)
+}

@@ -1,0 +1,303 @@
+//! Replaces a member whose node or disk is permanently lost (safety rules 2, 3 and 7). The database force-removes the member and
+//! rebuilds its replicas elsewhere. The plan deletes its PVCs and pod, and Kubernetes creates an empty member with the same name.
+//!
+//! Only the user can declare the loss permanent, with `tsinfra replace`, which gives consent for the pod.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::Role;
+use db_engine::drivers::driver;
+use db_engine::engine::host;
+use tsinfra_model::k8s::fields;
+use tsinfra_model::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::ChangeOperation;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, StepName, Until};
+use tsinfra_model::{names, wording};
+
+use crate::desired::{DesiredPool, seed};
+use crate::planner::draft::{PlanDraft, after_reconcile, delete_id, join_id, ready_id, update_id};
+use crate::planner::facts::membership::dead_member::{
+    DeadMember, ReplacementStatus, ReplacementWork, {self},
+};
+use crate::planner::facts::membership::durations;
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::free_volumes::{
+    node_capacity, {self},
+};
+use crate::planner::facts::{self};
+use crate::planner::input::PlanInput;
+use crate::planner::refusal::RefusalDraft;
+use crate::planner::rules::membership::failed_members;
+use crate::planner::steps::replace::force_removal::{force_removal, mark_claims};
+use crate::planner::steps::replace::lost_volumes::{delete_claims_and_pod, must_delete};
+use crate::planner::steps::{stateful_set, waits};
+use crate::planner::timeouts::{API_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
+
+/// Refuses to replace a member if the seed node is down, because the new member must join through the seed node.
+fn require_running_seed(input: &PlanInput<'_>, plan: &mut PlanDraft, failed: &DeadMember<'_>) {
+    let Some(topology) = input.observed.topology(failed.name) else {
+        return;
+    };
+    let is_seed_down = |address: &&String| {
+        facts::membership::seed::can_rejoin_via_peer(input, failed.name, address)
+            && topology.running(address).is_err()
+    };
+    let seed = topology.members.keys().find(is_seed_down).filter(|seed| **seed != failed.address);
+    if let Some(seed) = seed.map(|address| host(address)) {
+        plan.findings.block(
+            input.stack.pool_address(failed.name, &failed.pool.name),
+            Rule::Replace,
+            format!(
+                "{}: its replacement must join through the seed node {seed}, which is not running",
+                failed.pod.name
+            ),
+            format!("recover or replace {seed} first"),
+        );
+    }
+}
+
+/// The replacement of one member. It runs after the plan's new members have joined, and restarts no other member.
+pub struct MemberReplacement<'a> {
+    pub failed: DeadMember<'a>,
+    work: ReplacementWork<'a>,
+    /// The PersistentVolumes that this plan creates and that the failed member's PVCs would bind.
+    pub new_volumes: BTreeSet<ObjectKey>,
+    seeds_from_peer: bool,
+    pod_to_delete: Option<&'a LiveObject>,
+}
+
+impl<'a> MemberReplacement<'a> {
+    pub fn find(input: &PlanInput<'a>) -> Option<Self> {
+        let (failed, work) = stateful_set::replaced_member(input)?;
+        let new_volumes = free_volumes::awaited_volumes(input, failed.pool, failed.ordinal);
+        let seeds_from_peer =
+            facts::membership::seed::can_rejoin_via_peer(input, failed.name, &failed.address);
+        // A pending pod can be older than the pod template.
+        let is_seed = seeds_from_peer
+            || facts::membership::seed::needs_cluster_id(input, failed.name, &failed.address);
+        let pod_to_delete = work.pod.filter(|pod| must_delete(input, pod, is_seed));
+        Some(Self { failed, work, new_volumes, seeds_from_peer, pod_to_delete })
+    }
+
+    /// The step IDs that regular pool planning must skip during a member replacement. The replacement adds these steps for its
+    /// own pool. No step waits for other pools, because the same node failure may have affected them.
+    pub fn reserved_ids(&self, plan: &PlanDraft) -> BTreeSet<StepId> {
+        let DeadMember { name, cluster, pool, pod, .. } = &self.failed;
+        let pools = cluster.pools.iter();
+        let waits = pools.flat_map(|it| [ready_id(&it.stateful_set), join_id(name, &it.name)]);
+        let change = plan.changes.get(&pool.stateful_set);
+        let update = change.filter(|it| it.operation == ChangeOperation::Update);
+        let new_members =
+            update.map(|_| StepName::Join(name, &pool.name, MemberFilter::New).into());
+        waits.chain(new_members).chain(self.pod_to_delete.map(|_| delete_id(pod))).collect()
+    }
+
+    /// Force-removes the member, and deletes its PVCs and pod. Returns the last steps.
+    pub fn remove_member(&self, input: &PlanInput<'_>, plan: &mut PlanDraft) -> BTreeSet<StepId> {
+        let Self { failed, work, .. } = self;
+        plan.replaces = Some(failed.pod.name.clone());
+        plan.findings.merge(failed_members::refuse_concurrent_changes(
+            input,
+            &plan.changes,
+            failed,
+        ));
+        require_running_seed(input, plan, failed);
+        let mut before = prerequisite_steps(input, plan, failed, &self.new_volumes);
+        before.extend(mark_claims(plan, work, "true", &BTreeSet::new()));
+        let mut after = force_removal(input, plan, (failed, work), before);
+        if self.seeds_from_peer {
+            let reseeded =
+                seed_from_peer(input, plan, (failed.name, failed.pool, &failed.address), after);
+            after = reseeded.unwrap_or_else(|refusal| {
+                let address = input.stack.pool_address(failed.name, &failed.pool.name);
+                plan.findings.refuse(address, Rule::Replace, refusal.with_prefix(&failed.pod.name));
+                BTreeSet::new()
+            });
+        }
+        delete_claims_and_pod(input, plan, (failed, work, self.pod_to_delete), after)
+    }
+
+    /// Adds the steps that wait for a failed member's empty replacement to join the database.
+    pub fn wait_for_member(
+        &self,
+        input: &PlanInput<'_>,
+        plan: &mut PlanDraft,
+        after: BTreeSet<StepId>,
+    ) {
+        let (failed, pool) = (&self.failed, self.failed.pool);
+        let because = "an empty member joins in place of the failed member";
+        let mut join = waits::joined_step(input, plan, (failed.name, pool), because);
+        join.after.extend(after.iter().cloned());
+        if self.seeds_from_peer {
+            // The other members keep the template with the original seed address, so the rollout cannot complete.
+            join.timeout_seconds += pool.ready_within_seconds;
+        } else {
+            let because = "an empty member replaces the failed member";
+            waits::wait_rolled_out(plan, pool, pool.replicas(), because, after);
+        }
+        waits::add_join(plan, (failed.name, pool), join);
+        let engine = input.stack.clusters.get(failed.name).map(|it| driver(it.engine));
+        let outcome = match engine.is_some_and(|engine| engine.info().rebalances_automatically) {
+            true => {
+                "The other members rebuild the lost replicas, and the database then rebalances data onto the empty member"
+            }
+            false => {
+                "The other members rebuild and keep the lost replicas, so the empty member receives only new data"
+            }
+        };
+        plan.findings
+            .note(format!("{} will rejoin as an empty member. {outcome}.", failed.pod.name));
+        if failed.pool.role != Role::Control
+            && engine.is_some_and(|it| it.info().replication.is_some())
+        {
+            plan.findings.note(format!(
+            "Warning: possible data loss. Rows that {} acknowledged but had not yet replicated are lost, and tsinfra \
+             cannot count them. The member's volume is kept. If the member can recover, wait for it instead of \
+             replacing it.",
+            failed.pod.name
+        ));
+        }
+        plan.findings.merge(failed_members::note_missing_voter(input, failed));
+    }
+}
+
+/// Removes the force-removal label from the PVCs of members that have recovered, so that a later failure requires new consent.
+pub fn unmark_recovered_claims(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    let claims = input.observed.of_kind(Kind::PersistentVolumeClaim);
+    for (claim, live) in claims.filter(|(_, live)| live.label(LABEL_FORCE_REMOVED).is_some()) {
+        let pod = input.stack.names.owner_of_claim(claim);
+        let pod = pod.map(|(set, ordinal)| names::pod(&set, ordinal));
+        let failed = pod.and_then(|pod| DeadMember::from_pod(input, pod));
+        let is_alive = failed.is_some_and(|failed| {
+            matches!(failed.replacement_status(input), Ok(ReplacementStatus::Running))
+        });
+        let ours = ownership::is_managed(input.stack, input.observed, claim, live);
+        if is_alive && ours && !live.is_terminating() {
+            let (object, uid) = (claim.clone(), live.uid().to_owned());
+            let labels = [(LABEL_FORCE_REMOVED.to_owned(), None)].into();
+            let action = Action::Relabel { object, uid, labels };
+            let title = format!("remove label {LABEL_FORCE_REMOVED} from {claim}");
+            let because = "its member is running";
+            let step =
+                Step::immediate(action, title, because, BTreeSet::new(), API_TIMEOUT_SECONDS);
+            plan.add_step(StepName::UnmarkFailed(claim), step);
+        }
+    }
+}
+
+/// Returns the steps that precede the replacement: the StatefulSet update and the wait for new members.
+fn prerequisite_steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    failed: &DeadMember<'_>,
+    wanted: &BTreeSet<ObjectKey>,
+) -> BTreeSet<StepId> {
+    let set = &failed.pool.stateful_set;
+    let live_replicas = dead_member::live_replicas(input, set).unwrap_or(0);
+    let tier_objects = failed.pool.tiers.iter().filter_map(|tier| input.desired.tiers.get(tier));
+    let needs = tier_objects
+        .flatten()
+        .chain(&failed.pool.dependencies)
+        .filter(|need| !wanted.contains(*need));
+    // A scale-in happens after the replacement.
+    if !plan.steps.contains(&update_id(set)) || live_replicas > i64::from(failed.pool.replicas()) {
+        return needs.flat_map(after_reconcile).collect();
+    }
+    let mut before: BTreeSet<StepId> = [update_id(set)].into();
+    let is_new = |address: &&String| {
+        names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) >= live_replicas)
+    };
+    let new: BTreeSet<String> = failed.pool.addresses.iter().filter(is_new).cloned().collect();
+    if !new.is_empty() {
+        let capacity = node_capacity::capacity_without(input, failed.pool, wanted);
+        if let Some(volume) = wanted.first().filter(|_| capacity < new.len()) {
+            plan.findings.block(
+                input.stack.pool_address(failed.name, &failed.pool.name),
+                Rule::Replace,
+                format!(
+                    "{}: it is waiting for {volume} and would bind that volume before a new member could",
+                    failed.pod.name
+                ),
+                capacity_fix(input, failed),
+            );
+        }
+        let name = StepName::Join(failed.name, &failed.pool.name, MemberFilter::New);
+        let members = wording::count(new.len(), &format!("new {}", failed.pool.title));
+        let title =
+            format!("wait for the database to report {members} of `{}` as running", set.name);
+        let because = "the failed member's replicas need a member to move to";
+        let joined =
+            Until::Joined { cluster: failed.name.to_owned(), addresses: new, leaderless: None };
+        let timeout = durations::ready_seconds(failed.pool) + JOIN_TIMEOUT_SECONDS;
+        before =
+            [plan.add_step(name, Step::waiting(title, because, before, joined, timeout))].into();
+    }
+    before
+}
+
+/// The fix for a new member that competes with a failed member for volumes. A failed member without PVCs can bind a volume on any
+/// node, so only a separate tier avoids the conflict.
+fn capacity_fix(input: &PlanInput<'_>, failed: &DeadMember<'_>) -> String {
+    if !failed.claims(input).is_empty() {
+        return "add the new member's volumes on a different node".to_owned();
+    }
+    let pool = input.stack.pool_address(failed.name, &failed.pool.name);
+    format!(
+        "revert `nodes` and this tier's volumes. Add a one-member pool with its own tier, and apply with --exclude \
+         {pool}. Then add a volume for the failed member and replace the member"
+    )
+}
+
+/// Points the seed node at a running peer, for when it starts empty. Returns the steps that later steps must wait for.
+///
+/// # Errors
+/// [`RefusalDraft`] if no peer is running.
+fn seed_from_peer(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (cluster, pool, seed): (&str, &DesiredPool, &str),
+    after: BTreeSet<StepId>,
+) -> Result<BTreeSet<StepId>, RefusalDraft> {
+    let live = input.observed.objects.get(&pool.stateful_set);
+    let wanted = input.desired.objects.get(&pool.stateful_set);
+    let variable =
+        input.stack.clusters.get(cluster).and_then(|it| driver(it.engine).info().seed_variable);
+    let (Some(live), Some(wanted), Some(variable)) = (live, wanted, variable) else {
+        return Ok(after);
+    };
+    if facts::membership::seed::uses_temporary_seed(input, cluster, pool) {
+        return Ok(after);
+    }
+    let is_running = |address: &&String| match input.observed.topology(cluster) {
+        Some(topology) => topology.running(address).is_ok(),
+        _ => false,
+    };
+    let peer =
+        pool.addresses.iter().filter(|it| *it != seed).find(is_running).ok_or_else(|| {
+            let why = format!(
+                "its replacement must join through another {}, but none is running",
+                pool.title
+            );
+            RefusalDraft::new(why, "recover another member of this pool first")
+        })?;
+    let manifest = seed::with_seed_address(&wanted.manifest, variable, peer);
+    let (object, uid) = (pool.stateful_set.clone(), live.uid().to_owned());
+    let digest = fields::digest(&manifest, &live.value);
+    let expect =
+        Expect::Unchanged { object: object.clone(), uid: uid.clone(), digest: digest.clone() };
+    let action = Action::Update { object: object.clone(), uid, digest, manifest, force: false };
+    let title = format!("configure {} to join through {}", host(seed), host(peer));
+    let because = "an empty seed node would otherwise bootstrap a second cluster";
+    let step = Step::immediate(action, title, because, after, API_TIMEOUT_SECONDS);
+    let step = Step { expects: vec![expect], until: Until::ControllerSynced { object }, ..step };
+    let id = plan.add_step(StepName::SetSeed(&pool.stateful_set), step);
+    plan.findings.note(format!(
+        "{} is temporarily configured to join through {}. The next plan restarts the member once to restore its \
+         settings.",
+        host(seed),
+        host(peer)
+    ));
+    Ok([id].into())
+}

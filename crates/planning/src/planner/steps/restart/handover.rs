@@ -1,0 +1,96 @@
+//! Transfers leadership before the leader's pod is deleted, unless the pod delays its own shutdown. An election while a voter's
+//! DNS name does not resolve never completes, and the database stops responding.
+
+use std::collections::BTreeSet;
+
+use db_engine::database_change::DatabaseCondition;
+use db_engine::drivers::driver;
+use db_engine::engine::{StopDelay, host};
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::observed::{LiveObject, stop_delay};
+use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
+
+use crate::desired::DesiredPool;
+use crate::planner::draft::PlanDraft;
+use crate::planner::input::PlanInput;
+use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
+
+/// The fewest voting members that keep a majority while one restarts. With fewer, a restart leaves the cluster leaderless.
+const MIN_VOTERS: usize = 3;
+
+/// The action that restarts a member's process but keeps its pod, regardless of the pod's preStop hook.
+pub fn restart_in_pod(
+    input: &PlanInput<'_>,
+    cluster: &str,
+    (key, pod): (&ObjectKey, &LiveObject),
+) -> Option<Action> {
+    let command =
+        driver(input.stack.clusters.get(cluster)?.engine).info().restart_command.clone()?;
+    let container = pod.as_pod().main_container()?.name()?.to_owned();
+    let (pod, uid) = (key.clone(), pod.uid().to_owned());
+    Some(Action::Restart { pod, uid, container, command })
+}
+
+/// Whether a pod delays its shutdown until another member is leader.
+fn delays_shutdown(input: &PlanInput<'_>, cluster: &str, pod: &LiveObject, voters: usize) -> bool {
+    let engine = input.stack.clusters.get(cluster).map(|cluster| driver(cluster.engine));
+    voters >= MIN_VOTERS
+        && engine.is_none_or(|engine| stop_delay(engine, &pod.value) == StopDelay::StableLeader)
+}
+
+/// Adds the steps that transfer leadership, if needed. Returns the steps that the member's restart must depend on.
+///
+/// Every voter gets these steps, because an earlier restart can start an election. The executor skips a follower's transfer.
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (cluster, pool): (&str, &DesiredPool),
+    (key, pod): (&ObjectKey, &LiveObject),
+    address: &str,
+    before: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    let Some(topology) = input.observed.topology(cluster) else {
+        return before;
+    };
+    let voters = topology.voters.len();
+    let Some(voter) = topology.voters.get(address) else { return before };
+    if voters < 2 || delays_shutdown(input, cluster, pod, voters) {
+        return before;
+    }
+    let action = restart_in_pod(input, cluster, (key, pod)).zip(topology.members.get(address));
+    let Some((action, member)) = action else { return before };
+    if voter.is_leader {
+        plan.findings.note(format!(
+            "{} is the leader. If the leader's pod stops before a new leader is elected, the database may stop responding. \
+             tsinfra therefore transfers leadership first, without stopping the pod.{}",
+            host(address),
+            match voters < MIN_VOTERS {
+                true => "",
+                false => " After this restart, pods delay their shutdown until a new leader is elected.",
+            }
+        ));
+    }
+    let (object, cluster) = (key.clone(), cluster.to_owned());
+    let others_running = Expect::OthersRunning {
+        object: object.clone(),
+        cluster: cluster.clone(),
+        address: address.to_owned(),
+        id: member.id,
+    };
+    let title = format!(
+        "if {} {} is the leader, restart its process inside its pod to trigger an election",
+        pool.title, key.name
+    );
+    let because = "its DNS name must resolve until a new leader is elected";
+    let condition = DatabaseCondition::NotLeader { address: address.to_owned() };
+    let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
+    let base = Step::immediate(action, title, because, before, timeout);
+    let expects = vec![others_running, Expect::Ready { object }];
+    let until = Until::Database { cluster, fact: condition };
+    let id = plan.add_step(StepName::TransferLeadership(key), Step { expects, until, ..base });
+    // A skipped transfer restarts nothing, so any start time is acceptable.
+    let until = Until::Restarted { object: key.clone(), uid: pod.uid().to_owned(), since: None };
+    let title = format!("wait for {} {} to be ready", pool.title, key.name);
+    let wait = Step::waiting(title, "a later step replaces the pod", [id].into(), until, timeout);
+    [plan.add_step(StepName::Ready(key), wait)].into()
+}

@@ -1,0 +1,353 @@
+//! Rolling restarts, ordered by the database's topology. The plan deletes one pod at a time: followers first and the leader last,
+//! so that leadership moves only once. Each restart waits until all members have recovered and their replicas are in sync.
+//!
+//! Kubernetes would continue as soon as a pod is Ready, when its regions may not be running or may have no leader. The trade-off
+//! is that a manual edit of a StatefulSet does not restart any pod.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use db_engine::cluster::Role;
+use db_engine::engine::TopologyMember;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::names;
+use tsinfra_model::observed::{DatabaseView, LiveObject};
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{
+    Action, Expect, MemberFilter, Risk, Step, StepId, StepName, Until,
+};
+use tsinfra_model::wording::count;
+
+use crate::desired::{DesiredPool, members};
+use crate::planner::draft::{PlanDraft, delete_id};
+use crate::planner::facts::databases::database::is_queryable;
+use crate::planner::facts::databases::versions;
+use crate::planner::facts::membership::durations::ready_seconds;
+use crate::planner::facts::membership::{dead_member, seed};
+use crate::planner::facts::{self};
+use crate::planner::input::PlanInput;
+use crate::planner::rules::membership::{quorum, rollout};
+use crate::planner::steps::restart::full_restart::{OldPod, recreate_pod, restart_all};
+use crate::planner::steps::restart::handover;
+use crate::planner::steps::waits::{
+    wait_rolled_out, {self},
+};
+use crate::planner::timeouts::{JOIN_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
+
+const NEW_TEMPLATE: &str = "all members must run the new pod template";
+
+pub struct RollingRestart<'a> {
+    cluster: &'a str,
+    pub pool: &'a DesiredPool,
+    /// The reason for the new pod template, if this plan changes it.
+    because: Option<String>,
+    ready: Vec<OldPod<'a>>,
+    broken: Vec<OldPod<'a>>,
+    /// The reason that the pods cannot be restarted now.
+    blocker: Option<String>,
+}
+
+impl<'a> RollingRestart<'a> {
+    /// Finds the pods to restart because their template changes (`because` is set) or an interrupted apply left them outdated.
+    pub fn find(
+        input: &PlanInput<'a>,
+        (cluster, pool): (&'a str, &'a DesiredPool),
+        because: Option<String>,
+    ) -> Option<Self> {
+        // No other member may be down during a replacement.
+        if because.is_none() && dead_member::member_being_replaced(input, cluster).is_some() {
+            return None;
+        }
+        // The template still has the temporary seed address; a restart now would keep it.
+        if because.is_none() && seed::uses_temporary_seed(input, cluster, pool) {
+            return None;
+        }
+        let old = live_pods(input, pool).filter(|(_, pod)| {
+            facts::membership::members::has_old_template(input, pool, pod, because.is_some())
+        });
+        let unreachable = unreachable_members(input, cluster);
+        let is_healthy = |(key, pod): &OldPod<'_>| {
+            pod.is_ready() && !unreachable.contains(address(input, key).as_str())
+        };
+        let (ready, broken): (Vec<OldPod<'_>>, Vec<OldPod<'_>>) = old.partition(is_healthy);
+        if ready.is_empty() && broken.is_empty() {
+            return None;
+        }
+        // If restarts are unsafe, a change to the StatefulSet has already been refused.
+        let is_checked =
+            because.is_some() && input.observed.objects.contains_key(&pool.stateful_set);
+        let blocker = if is_checked { None } else { quorum::restart_blocker(input, cluster, pool) };
+        Some(Self { cluster, pool, because, ready, broken, blocker })
+    }
+
+    pub fn can_run(&self) -> bool {
+        self.blocker.is_none()
+    }
+
+    /// Adds the restart steps, ending with a wait for the pool to be ready. Adds only a note if the restarts cannot run.
+    pub fn steps(&self, input: &PlanInput<'_>, plan: &mut PlanDraft, mut before: BTreeSet<StepId>) {
+        let (cluster, pool, because) = (self.cluster, self.pool, self.because.as_deref());
+        let (mut ready, broken) = (self.ready.clone(), &self.broken);
+        let set = input.observed.objects.get(&pool.stateful_set);
+        if let Some(why) = &self.blocker {
+            if input.stack.requested.command().is_some()
+                && facts::membership::members::is_restart_requested(input, pool)
+            {
+                return plan.findings.merge(quorum::restart_refusals(input, cluster, pool));
+            }
+            let members = count(ready.len() + broken.len(), pool.title);
+            plan.findings.note_for(
+                [&pool.stateful_set],
+                format!(
+                    "{members} of `{}` cannot be restarted with the latest pod template: {why}.",
+                    pool.stateful_set.name
+                ),
+            );
+            return;
+        }
+        let requested = facts::membership::members::is_restart_requested(input, pool).then_some(
+            match input.desired.pods_to_move.is_empty() {
+                true => "you requested a restart",
+                false => "the member must move to another node to restore `spread`",
+            },
+        );
+        let why = because.filter(|_| set.is_some()).or(requested);
+        let why = why.unwrap_or(
+            "its pod template is outdated, and Kubernetes does not replace the pod automatically",
+        );
+        if versions::needs_full_restart(input, cluster) {
+            ready.extend(broken);
+            return restart_all(input, plan, (cluster, pool), &ready, before);
+        }
+        let live_replicas = set.and_then(|set| set.as_set().replicas());
+        let live_replicas = live_replicas
+            .unwrap_or_else(|| i64::try_from(live_pods(input, pool).count()).unwrap_or(i64::MAX));
+        if live_replicas < i64::from(pool.replicas()) {
+            before = wait_for_new_members(input, plan, (cluster, pool), live_replicas, before);
+        }
+        before = restart_broken(input, plan, (cluster, pool), broken, why, before);
+        let down: BTreeSet<String> = down_members(input, pool, live_replicas)
+            .chain(broken.iter().map(|(key, _)| address(input, key)))
+            .collect();
+        // Control members are observed through serving members, which may start later.
+        let desired = input.desired.clusters.get(cluster);
+        let is_observable = pool.role != Role::Control
+            || desired.is_some_and(|it| is_queryable(input, cluster, it));
+        if is_observable && !down.is_empty() {
+            before = wait_for_rejoin(input, plan, (cluster, pool), down, before);
+        }
+        let Some(topology) = input.observed.topology(cluster) else {
+            if ready.is_empty() {
+                wait_rolled_out(plan, pool, pool.replicas(), NEW_TEMPLATE, before);
+            } else {
+                defer_or_refuse(input, plan, (cluster, pool), ready.len());
+            }
+            return;
+        };
+        if because.is_some() {
+            plan.findings.merge(quorum::check_stopped_members(input, (cluster, pool), topology));
+        }
+        if !ready.is_empty() {
+            before = waits::wait_idle(input, plan, (cluster, &pool.name), 0, before);
+        }
+        plan.findings.merge(rollout::warn_downtime(topology, pool, ready.len()));
+        let is_leader = |key: &ObjectKey| {
+            topology.voters.get(&address(input, key)).is_some_and(|it| it.is_leader)
+        };
+        ready.sort_by_key(|(key, _)| (is_leader(key), Reverse(names::ordinal(key))));
+        for old_pod in ready {
+            let address = address(input, old_pod.0);
+            let Some(member) = topology.members.get(&address) else { continue };
+            before = handover::steps(input, plan, (cluster, pool), old_pod, &address, before);
+            let causes_downtime = facts::membership::quorum::is_indispensable(
+                input,
+                (cluster, pool),
+                topology,
+                &address,
+            );
+            let mut step = restart_step((cluster, pool), old_pod, (address, member), why, before);
+            if causes_downtime {
+                step.risk = Risk::Stops;
+            }
+            before = [plan.add_step(delete_id(old_pod.0), step)].into();
+        }
+        wait_rolled_out(plan, pool, pool.replicas(), NEW_TEMPLATE, before);
+    }
+}
+
+fn live_pods<'a>(input: &PlanInput<'a>, pool: &'a DesiredPool) -> impl Iterator<Item = OldPod<'a>> {
+    input.observed.pods_of(&pool.stateful_set).filter(|(_, pod)| !pod.is_terminating())
+}
+
+/// The members that the database cannot reach, although their pods may be Ready. Empty if at least half of all members appear
+/// unreachable, because that also happens when a new leader has not received heartbeats yet.
+fn unreachable_members<'a>(input: &PlanInput<'a>, cluster: &str) -> BTreeSet<&'a str> {
+    let Some(topology) = input.observed.topology(cluster) else {
+        return BTreeSet::new();
+    };
+    let unreachable = topology.members.keys().filter(|it| topology.is_unreachable(it));
+    let unreachable: BTreeSet<&str> = unreachable.map(String::as_str).collect();
+    if unreachable.len() * 2 < topology.members.len() { unreachable } else { BTreeSet::new() }
+}
+
+fn address(input: &PlanInput<'_>, pod: &ObjectKey) -> String {
+    let (set, ordinal) = (names::set_of_pod(pod), names::ordinal_of(&pod.name).unwrap_or(0));
+    set.map_or_else(String::new, |set| members::address(input.stack, &set.name, ordinal))
+}
+
+fn wait_for_new_members(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (cluster, pool): (&str, &DesiredPool),
+    live_replicas: i64,
+    after: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    let name = StepName::Join(cluster, &pool.name, MemberFilter::New);
+    let is_new = |address: &&String| {
+        names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) >= live_replicas)
+    };
+    // Exclude existing members: a broken one recovers only after its restart.
+    let addresses: BTreeSet<String> = pool.addresses.iter().filter(is_new).cloned().collect();
+    let members = count(addresses.len(), &format!("new {}", pool.title));
+    let title = format!("wait for {members} of `{}` to join the database", pool.stateful_set.name);
+    let until = waits::until_serving(input, cluster, addresses);
+    let because = "new members must join before the rolling restart begins";
+    let timeout = ready_seconds(pool) + JOIN_TIMEOUT_SECONDS;
+    [plan.add_step(name, Step::waiting(title, because, after, until, timeout))].into()
+}
+
+/// Restarts all unresponsive pods at once. They are already down, and a restart may repair them.
+pub fn restart_broken(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (cluster, pool): (&str, &DesiredPool),
+    broken: &[OldPod<'_>],
+    why: &str,
+    before: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    for (key, pod) in broken {
+        let object = (*key).clone();
+        let (symptom, expect) = match pod.is_ready() {
+            true => {
+                let (cluster, address) = (cluster.to_owned(), address(input, key));
+                (
+                    "unreachable from the database",
+                    Expect::MemberUnreachable { object, cluster, address },
+                )
+            }
+            false => ("not ready", Expect::NotReady { object, uid: pod.uid().to_owned() }),
+        };
+        let title = format!("restart {} {} ({symptom})", pool.title, key.name);
+        let (action, until) = recreate_pod(&pool.stateful_set, (key, pod));
+        let step = Step::immediate(action, title, why, before.clone(), STOP_TIMEOUT_SECONDS_MIN);
+        let expects = vec![expect, Expect::Present { object: pool.stateful_set.clone() }];
+        let step = Step { expects, until, risk: Risk::Restarts, ..step };
+        plan.add_step(delete_id(key), step);
+    }
+    if broken.is_empty() { before } else { broken.iter().map(|(key, _)| delete_id(key)).collect() }
+}
+
+fn wait_for_rejoin(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (cluster, pool): (&str, &DesiredPool),
+    addresses: BTreeSet<String>,
+    after: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    let name = StepName::Join(cluster, &pool.name, MemberFilter::Down);
+    let members = count(addresses.len(), pool.title);
+    let title =
+        format!("wait for {members} of `{}` to rejoin the database", pool.stateful_set.name);
+    let until = waits::until_serving(input, cluster, addresses);
+    let because = "members that are down must recover before other members restart";
+    let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
+    [plan.add_step(name, Step::waiting(title, because, after, until, timeout))].into()
+}
+
+pub fn restart_step(
+    (cluster, pool): (&str, &DesiredPool),
+    (key, pod): OldPod<'_>,
+    (address, member): (String, &TopologyMember),
+    why: &str,
+    after: BTreeSet<StepId>,
+) -> Step {
+    let (object, uid, cluster) = (key.clone(), pod.uid().to_owned(), cluster.to_owned());
+    let others_running = Expect::OthersRunning {
+        object: object.clone(),
+        cluster: cluster.clone(),
+        address: address.clone(),
+        id: member.id,
+    };
+    Step {
+        action: Action::restart_pod(object.clone(), pod),
+        title: format!("restart {} {}", pool.title, key.name),
+        because: why.to_owned(),
+        expects: vec![
+            others_running,
+            Expect::Ready { object: object.clone() },
+            Expect::Present { object: pool.stateful_set.clone() },
+        ],
+        after,
+        until: Until::MemberRejoined { object, uid, cluster, address, since: member.since.clone() },
+        timeout_seconds: pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS,
+        risk: Risk::Restarts,
+        bytes: 0,
+    }
+}
+
+/// The addresses of existing members whose pods are missing, not Ready or terminating.
+fn down_members<'a>(
+    input: &'a PlanInput<'_>,
+    pool: &'a DesiredPool,
+    live_replicas: i64,
+) -> impl Iterator<Item = String> + 'a {
+    let is_serving = |address: &&String| {
+        let pod = input.observed.objects.get(&facts::membership::members::pod_at(pool, address));
+        pod.is_some_and(LiveObject::is_serving)
+    };
+    let exists = move |address: &&String| {
+        names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) < live_replicas)
+    };
+    pool.addresses.iter().filter(exists).filter(move |it| !is_serving(it)).cloned()
+}
+
+/// Returns whether this plan creates a missing StatefulSet, without which the database may be unable to recover.
+fn restores_members(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+    let has_data = input.observed.claims_of(&pool.stateful_set).next().is_some();
+    !input.observed.objects.contains_key(&pool.stateful_set)
+        && (pool.role == Role::Control || has_data)
+}
+
+/// Refuses to restart running members while the topology is unknown. If this plan restores missing members, or the control members
+/// are the ones to restart, defers the restart to the next plan instead.
+fn defer_or_refuse(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (cluster, pool): (&str, &DesiredPool),
+    members: usize,
+) {
+    let may_recover = input
+        .desired
+        .clusters
+        .get(cluster)
+        .is_some_and(|desired| desired.pools.iter().any(|pool| restores_members(input, pool)));
+    let why = match input.observed.databases.get(cluster) {
+        Some(DatabaseView::Unreachable { why }) if !may_recover => format!(": {why}"),
+        _ if may_recover || pool.role == Role::Control => {
+            plan.findings.note_for(
+                [&pool.stateful_set],
+                format!(
+                    "The next plan restarts {} of `{}`, once the database responds.",
+                    count(members, pool.title),
+                    pool.stateful_set.name
+                ),
+            );
+            return;
+        }
+        _ => String::new(),
+    };
+    let reason =
+        format!("cannot determine a safe restart order while the database does not respond{why}");
+    let help = "restore access to the database, or revert the change in the stack";
+    plan.findings.block(&pool.stateful_set, Rule::Quorum, reason, help);
+}

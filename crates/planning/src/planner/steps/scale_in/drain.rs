@@ -1,0 +1,280 @@
+//! Orders the removal of members: drain each member, then delete its pod, then its PVCs.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::Role;
+use db_engine::database_change::DatabaseChange;
+use db_engine::drivers::driver;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::observed::{DatabaseScope, LiveObject};
+use tsinfra_model::plan::step::{
+    Action, Expect, MemberFilter, Risk, Step, StepId, StepName, Until,
+};
+use tsinfra_model::wording;
+
+use crate::desired::members;
+use crate::planner::draft::{PlanDraft, drain_id};
+use crate::planner::facts::membership::departures::ShrinkingPool;
+use crate::planner::facts::membership::forced_removal::ForcedRemoval;
+use crate::planner::facts::membership::members::is_ready;
+use crate::planner::facts::membership::removal::{DepartingMember, ListedMember, Removal};
+use crate::planner::facts::membership::{durations, removal};
+use crate::planner::facts::storage::claims;
+use crate::planner::input::PlanInput;
+use crate::planner::rules::membership::{forced_removals, removals};
+use crate::planner::steps::scale_in::empty_members;
+use crate::planner::steps::teardown::{purge_data, remove};
+use crate::planner::steps::waits;
+use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
+
+const WHILE_OTHERS_RESTART: &str = "members cannot be drained while other members are restarting";
+
+/// Removes a pool's departing members one at a time, and returns the last steps. `remove_pod` adds the steps that delete a
+/// member's pod without a replacement. `can_empty` is whether the plan can move the members' replicas itself.
+pub fn remove_one_at_a_time(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    shrinking: &ShrinkingPool<'_>,
+    (database, after, can_empty): (&DatabaseScope, &BTreeSet<StepId>, bool),
+    remove_pod: impl Fn(&mut PlanDraft, (u32, &DepartingMember), BTreeSet<StepId>) -> BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    let departing = shrinking.departing_members(input).unwrap_or_default();
+    let timeout = shrinking.drain_seconds(input);
+    let mut before = wait_for_restarts(input, plan, shrinking, &departing, after);
+    let needs_statement = |(_, member_to_remove): &(u32, DepartingMember)| {
+        !member_to_remove.is_lost
+            && member_to_remove.listed.as_ref().is_some_and(|listed| listed.removal.is_some())
+    };
+    if !departing.is_empty() && departing.iter().all(needs_statement) {
+        let scope = (shrinking.cluster.name.as_str(), shrinking.desired.name.as_str());
+        before = waits::wait_idle(input, plan, scope, timeout, before);
+    }
+    let is_emptied =
+        can_empty && empty_members::is_idle_first(input, plan, &shrinking.cluster.name);
+    let is_member = |ordinal: u32| ordinal < shrinking.current_replicas;
+    let is_drained_first =
+        |ordinal: u32, member: &DepartingMember| member.is_lost && is_member(ordinal);
+    let drain = |plan: &mut PlanDraft, ordinal, member, after: &BTreeSet<StepId>| {
+        let ready = ready_preconditions(shrinking, &departing, ordinal);
+        drain(plan, shrinking, database, (member, timeout, is_emptied), ready, after)
+    };
+    for (ordinal, member) in departing.iter().filter(|(it, member)| is_drained_first(*it, member)) {
+        before.extend(drain(plan, *ordinal, member, &before));
+    }
+    for (ordinal, member_to_remove) in &departing {
+        let mut after = before.clone();
+        if !is_drained_first(*ordinal, member_to_remove) {
+            after.extend(drain(plan, *ordinal, member_to_remove, &before));
+        }
+        if !is_member(*ordinal) {
+            before = after;
+            continue;
+        }
+        let gone = remove_pod(plan, (*ordinal, member_to_remove), after);
+        for (claim, _) in claims::for_member(input, &shrinking.desired.stateful_set, *ordinal) {
+            let removed = shrinking.expect_removed(member_to_remove);
+            purge_data::delete_departed_claim(input, plan, claim, removed, &gone);
+        }
+        before = gone;
+    }
+    before
+}
+
+pub fn forces_removal(input: &PlanInput<'_>, shrinking: &ShrinkingPool<'_>) -> bool {
+    let is_forced = |member_to_remove: &DepartingMember| {
+        let removal = member_to_remove.listed.as_ref().and_then(|listed| listed.removal.as_ref());
+        removal.is_some_and(|removal| removal.forced.is_some())
+    };
+    shrinking.departing_members(input).is_ok_and(|all| all.iter().any(|(_, it)| is_forced(it)))
+}
+
+/// Adds a wait for members that are still restarting, if any. Failed members are excluded.
+fn wait_for_restarts(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    shrinking: &ShrinkingPool<'_>,
+    departing: &[(u32, DepartingMember)],
+    after: &BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    let is_fully_ready =
+        |live: &LiveObject| live.is_fully_ready(i64::from(shrinking.current_replicas));
+    if !departing.iter().all(|(_, member_to_remove)| member_to_remove.listed.is_some())
+        || shrinking.live.is_none_or(is_fully_ready)
+    {
+        return after.clone();
+    }
+    if !departing.iter().any(|(_, member_to_remove)| member_to_remove.is_lost) {
+        plan.findings.merge(removals::report_unready_members(departing));
+        let (pool, replicas) = (shrinking.desired, shrinking.current_replicas);
+        let ready =
+            waits::wait_rolled_out(plan, pool, replicas, WHILE_OTHERS_RESTART, after.clone());
+        // The wait is skipped if a later operation has reserved it. The drain must still follow the earlier steps.
+        let skipped = after.iter().filter(|_| !plan.steps.contains(&ready)).cloned();
+        return skipped.chain([ready.clone()]).collect();
+    }
+    let (set, others) = (
+        &shrinking.desired.stateful_set,
+        shrinking.surviving_ordinals(departing, shrinking.current_replicas),
+    );
+    if others.iter().all(|ordinal| is_ready(input, &shrinking.pod(*ordinal))) {
+        return after.clone();
+    }
+    let (cluster, pool) = (&shrinking.cluster.name, &shrinking.desired.name);
+    let members = wording::count(others.len(), shrinking.desired.title);
+    let title =
+        format!("wait for the database to report the other {members} of `{}` as running", set.name);
+    let addresses = others.iter().map(|it| members::address(input.stack, &set.name, *it)).collect();
+    let until = waits::until_serving(input, &shrinking.cluster.name, addresses);
+    let timeout = durations::ready_seconds(shrinking.desired) + JOIN_TIMEOUT_SECONDS;
+    let step = Step::waiting(title, WHILE_OTHERS_RESTART, after.clone(), until, timeout);
+    [plan.add_step(StepName::Join(cluster, pool, MemberFilter::Remaining), step)].into()
+}
+
+/// What must be Ready before a running member is drained: its StatefulSet or, if some members have failed, each other pod.
+fn ready_preconditions(
+    shrinking: &ShrinkingPool<'_>,
+    departing: &[(u32, DepartingMember)],
+    ordinal: u32,
+) -> Vec<Expect> {
+    let ready = |object: ObjectKey| Expect::Ready { object };
+    if shrinking.live.is_none() {
+        return vec![ready(shrinking.pod(ordinal))];
+    }
+    if !departing.iter().any(|(_, member_to_remove)| member_to_remove.is_lost) {
+        return vec![ready(shrinking.desired.stateful_set.clone())];
+    }
+    let others = shrinking.surviving_ordinals(departing, ordinal + 1);
+    others.into_iter().map(|it| ready(shrinking.pod(it))).collect()
+}
+
+/// Adds the step that drains and decommissions a member, if the database lists it and the step is not planned yet. `is_emptied`
+/// is whether earlier steps move the member's replicas.
+pub fn drain(
+    plan: &mut PlanDraft,
+    shrinking: &ShrinkingPool<'_>,
+    database: &DatabaseScope,
+    (member_to_remove, timeout_seconds, is_emptied): (&DepartingMember, u64, bool),
+    ready: Vec<Expect>,
+    after: &BTreeSet<StepId>,
+) -> Option<StepId> {
+    let ListedMember { id, regions, down_status, removal } = member_to_remove.listed.as_ref()?;
+    let (pod, address, cluster_name) =
+        (&member_to_remove.pod, &member_to_remove.address, &shrinking.cluster.name);
+    let (title, name, mut is_loss) = (shrinking.desired.title, &pod.name, false);
+    let is_storing = shrinking.desired.role != Role::Control;
+    let is_emptied = is_emptied && removal.is_some() && *regions > 0;
+    let (action, expects, heading) = match removal {
+        Some(Removal { statement, forced: gives_up, .. }) => {
+            let words = driver(database.engine).info().terms;
+            let (holds, text) = (wording::replica_count(*regions, words), &statement.text);
+            is_loss = gives_up.as_ref().is_some_and(ForcedRemoval::is_data_loss);
+            let heading = match (down_status, gives_up) {
+                (Some(_), Some(forced)) => {
+                    let message = forced_removals::describe_effect(forced, *regions);
+                    format!("force-remove failed {title} {name} ({message}): `{text}`")
+                }
+                (Some(status), None) => {
+                    format!("decommission {title} {name} (status {status}, {holds}): `{text}`")
+                }
+                (None, _) if is_emptied => {
+                    format!("decommission {title} {name} (drained by earlier steps): `{text}`")
+                }
+                (None, _) if !is_storing => format!("decommission {title} {name}: `{text}`"),
+                (None, _) => format!("drain {title} {name} ({holds}): `{text}`"),
+            };
+            let (object, cluster, address) = (pod.clone(), cluster_name.clone(), address.clone());
+            let precondition = match gives_up {
+                Some(_) => Expect::MemberLost { object, cluster, address, id: *id },
+                None => Expect::OthersRunning { object, cluster, address, id: *id },
+            };
+            let ready = if down_status.is_none() { ready } else { Vec::new() };
+            let (member, database) = (pod.clone(), database.clone());
+            let statement = statement.clone();
+            let expects = std::iter::once(precondition).chain(ready).collect();
+            (Action::Execute { member, database, statement }, expects, heading)
+        }
+        None => (
+            Action::Await,
+            Vec::new(),
+            format!("wait for {title} {name} to finish decommissioning"),
+        ),
+    };
+    let before = removal.as_ref().and_then(|removal| removal.before.clone());
+    let after = match before {
+        Some(change) => {
+            [add_preparation_step(plan, cluster_name, (pod, database), change, after)].into()
+        }
+        None => after.clone(),
+    };
+    let step_id = drain_id(pod);
+    let step = Step {
+        action,
+        title: heading,
+        because: match is_storing {
+            true => format!("a {title} must be drained before it is removed"),
+            false => format!("the other {title}s must remove it from their membership list"),
+        },
+        expects,
+        after,
+        until: Until::MemberRemoved {
+            cluster: cluster_name.clone(),
+            address: address.clone(),
+            id: *id,
+        },
+        timeout_seconds,
+        // A member that is down has no data to move.
+        risk: match down_status {
+            None if *regions > 0 && !is_emptied => Risk::Moves,
+            None => Risk::None,
+            Some(_) if is_loss => Risk::Deletes,
+            Some(_) => Risk::None,
+        },
+        bytes: 0,
+    };
+    if !plan.steps.contains(&step_id) {
+        plan.add_step(step_id.clone(), step);
+    }
+    Some(step_id)
+}
+
+/// Adds the step that prepares a member for its removal, unless it is already planned.
+fn add_preparation_step(
+    plan: &mut PlanDraft,
+    cluster: &str,
+    (pod, database): (&ObjectKey, &DatabaseScope),
+    change: DatabaseChange,
+    after: &BTreeSet<StepId>,
+) -> StepId {
+    let id: StepId = StepName::Execute(cluster, &change.name).into();
+    let (member, database) = (pod.clone(), database.clone());
+    let action = match change.statement {
+        Some(statement) => Action::Execute { member, database, statement },
+        None => Action::Await,
+    };
+    let until = Until::Database { cluster: cluster.to_owned(), fact: change.condition };
+    let step =
+        Step::immediate(action, change.title, change.reason, after.clone(), JOIN_TIMEOUT_SECONDS);
+    if !plan.steps.contains(&id) {
+        plan.add_step(id.clone(), Step { until, ..step });
+    }
+    id
+}
+
+/// Force-deletes a removed member's pod if its node is down and cannot confirm the stop. Returns the last steps. The pod is not
+/// replaced.
+pub fn force_delete(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    shrinking: &ShrinkingPool<'_>,
+    member_to_remove: &DepartingMember,
+    after: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    let Some(live) = removal::pod_to_force_delete(input, member_to_remove) else {
+        return after;
+    };
+    let left = shrinking.expect_removed(member_to_remove);
+    let until = Until::Gone { object: member_to_remove.pod.clone() };
+    let because = "the member has been removed from the database, and its node is down";
+    [remove::force_delete_pod(plan, (&member_to_remove.pod, live), because, left, after, until)]
+        .into()
+}

@@ -1,0 +1,114 @@
+//! Moves replicas off departing members before their removal, if the engine accepts move targets. Otherwise, the database might
+//! choose members that are removed next.
+
+use std::collections::BTreeSet;
+
+use db_engine::engine::{MemberState, host};
+use tsinfra_model::observed::DatabaseView;
+use tsinfra_model::plan::region_impact::MoveSummary;
+use tsinfra_model::plan::step::{Action, Step, StepId, Until};
+
+use crate::desired::{DesiredCluster, DesiredPool};
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::regions::RegionContext;
+use crate::planner::facts::databases::regions::shares::PlannedMoves;
+use crate::planner::facts::membership::members;
+use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::colocation::{Colocation, ColocationCause};
+use crate::planner::steps::rebalance::move_regions::{
+    is_group_stable, move_blocker, {self},
+};
+use crate::planner::steps::waits;
+
+/// Adds a step for each replica that moves off a departing member, and returns the last steps.
+///
+/// # Errors
+/// Why the replicas cannot be moved now, as a clause. The database then empties the members itself when it removes them.
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+    (regions, filling): (&RegionContext<'_>, &PlannedMoves),
+    moving: &MoveSummary,
+) -> Result<BTreeSet<StepId>, String> {
+    let has_statement = !removal_statements(plan, name).is_empty();
+    check(plan, (regions, filling), has_statement, is_idle_first(input, plan, name))?;
+    let cause = ColocationCause::for_moves(regions.locations);
+    let closer = filling.closer(regions.locations);
+    plan.findings.merge(Colocation::new(name, &closer, cause).require_consent(input));
+    // The targets must be running, and the database must be idle.
+    let stays = |pool: &&DesiredPool| !members::shrinks(input, pool);
+    let joined = cluster.pools.iter().filter(stays).flat_map(|pool| waits::join_steps(name, pool));
+    let mut after = waits_before_removals(plan, name);
+    after.extend(joined.chain(waits::last_statements(plan, name)));
+    Ok(move_regions::steps(input, plan, (name, cluster), (regions, filling), moving, after))
+}
+
+/// Checks whether tsinfra can move the replicas off the members that the plan removes.
+///
+/// # Errors
+/// Why the replicas cannot be moved now, as a clause.
+pub fn check(
+    plan: &PlanDraft,
+    (regions, filling): (&RegionContext<'_>, &PlannedMoves),
+    has_removal: bool,
+    is_idle_first: bool,
+) -> Result<(), String> {
+    let name = regions.cluster;
+    let Some(topology) = regions.input.observed.topology(name) else {
+        return Err("the database does not respond".to_owned());
+    };
+    let PlannedMoves { layout, outcome, .. } = filling;
+    if outcome.moves.is_empty() || !has_removal {
+        return Err("the plan does not drain any member".to_owned());
+    }
+    let mut expected = topology.clone();
+    if is_idle_first {
+        expected.busy.clear();
+    }
+    move_blocker(plan, (name, &expected), regions, (layout, outcome)).map_or(Ok(()), Err)?;
+    // A read-only member hands over its replicas like any other; that includes IoTDB's compute nodes.
+    let is_down = |state| !matches!(state, MemberState::Running | MemberState::ReadOnly);
+    if let Some((address, member)) = topology.members.iter().find(|(_, it)| is_down(it.state)) {
+        return Err(format!("{} is {}", host(address), member.status));
+    }
+    if outcome
+        .moves
+        .iter()
+        .any(|replica_move| !is_group_stable(topology, regions, replica_move.group))
+    {
+        return Err("a replica is still moving, or its group has no leader; both usually end without intervention".to_owned());
+    }
+    Ok(())
+}
+
+/// True if the database is idle now, or if the plan waits for it to become idle before removing a member.
+pub fn is_idle_first(input: &PlanInput<'_>, plan: &PlanDraft, name: &str) -> bool {
+    let view = input.observed.databases.get(name);
+    matches!(view, Some(DatabaseView::Available(topology)) if topology.busy.is_empty())
+        || !waits_before_removals(plan, name).is_empty()
+}
+
+/// The steps that complete when a member has left the cluster, and that match `filter`.
+fn removal_steps(plan: &PlanDraft, name: &str, filter: fn(&Step) -> bool) -> BTreeSet<StepId> {
+    let removes = |step: &Step| matches!(&step.until, Until::MemberRemoved { cluster, .. } if cluster == name);
+    let steps = plan.steps.about([name]).into_iter();
+    steps.filter(|(_, step)| removes(step) && filter(step)).map(|(id, _)| id.clone()).collect()
+}
+
+/// The waits for an idle database that do not depend on a removal step.
+fn waits_before_removals(plan: &PlanDraft, name: &str) -> BTreeSet<StepId> {
+    let removal_steps = removal_steps(plan, name, |_| true);
+    let follows_removal = |wait: &StepId| {
+        let (mut earlier, mut next) = (BTreeSet::from([wait]), vec![wait]);
+        while let Some(id) = next.pop() {
+            next.extend(plan.steps.dependencies(id).filter(|id| earlier.insert(id)));
+        }
+        earlier.into_iter().any(|id| removal_steps.contains(id))
+    };
+    waits::idle_waits(plan, name).into_iter().filter(|wait| !follows_removal(wait)).collect()
+}
+
+pub fn removal_statements(plan: &PlanDraft, name: &str) -> BTreeSet<StepId> {
+    removal_steps(plan, name, |step| matches!(step.action, Action::Execute { .. }))
+}

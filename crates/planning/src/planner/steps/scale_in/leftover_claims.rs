@@ -1,0 +1,132 @@
+//! Cleans up after an interrupted scale-in.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::drivers::terms_for_member;
+use db_engine::engine::MemberState;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::remedy::MemberFix;
+use tsinfra_model::plan::step::{Expect, Step, StepId, StepName, Until};
+use tsinfra_model::wording;
+
+use crate::desired::{DesiredPool, members};
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::membership::departures::ShrinkingPool;
+use crate::planner::facts::membership::{forced_removal, retired_pools};
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::claims;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+use crate::planner::rules::membership::{departures, forced_removals};
+use crate::planner::steps::scale_in::drain::drain;
+use crate::planner::steps::teardown::{purge_data, purge_volume};
+use crate::planner::timeouts::STOP_TIMEOUT_SECONDS_MIN;
+
+/// Deletes the PVCs and volumes that an interrupted scale-in left behind, once the database no longer lists their member. Returns
+/// notes about members that cannot be removed.
+pub fn clean_up(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Findings {
+    let mut kept = Findings::default();
+    let mut held: BTreeMap<ObjectKey, Vec<(ObjectKey, &ObjectKey, &LiveObject)>> = BTreeMap::new();
+    for (volume, live) in
+        ownership::owned(input).filter(|(key, live)| claims::is_held_for_claim(key, live))
+    {
+        if let Some((claim, _)) = claims::released_claim(live)
+            && let Some(set) = input.stack.names.set_of_claim(&claim)
+        {
+            held.entry(set).or_default().push((claim, volume, live));
+        }
+    }
+    for (name, cluster) in &input.desired.clusters {
+        let retired = retired_pools::pools(input, name, cluster);
+        for pool in cluster.pools.iter().chain(&retired) {
+            let mut remove = |plan: &mut PlanDraft, claim: &ObjectKey| {
+                let ordinal = retired_pools::ordinal_above(input, pool, claim)?;
+                remove_leftover_member(input, plan, (name, pool), ordinal, &mut kept)
+            };
+            for (claim, _) in claims::for_pool(input, &pool.stateful_set) {
+                if let Some((precondition, after)) = remove(plan, claim) {
+                    purge_data::delete_departed_claim(input, plan, claim, precondition, &after);
+                }
+            }
+            for (claim, volume, live) in held.get(&pool.stateful_set).into_iter().flatten() {
+                if let Some((precondition, after)) = remove(plan, claim)
+                    && let Some(purge) = purge_volume::leftover_purge(input, plan, volume, live)
+                {
+                    let expects =
+                        purge_data::unused_preconditions(input, &purge.claim, precondition);
+                    purge.add_step(plan, after, expects);
+                }
+            }
+        }
+    }
+    kept
+}
+
+/// Returns the precondition and dependencies for deleting a leftover PVC, or `None` if its member may still be in the database. A
+/// listed member without a pod is decommissioned first if that loses no data, or else reported in `kept`.
+fn remove_leftover_member(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, desired): (&str, &DesiredPool),
+    ordinal: u32,
+    kept: &mut Findings,
+) -> Option<(Expect, BTreeSet<StepId>)> {
+    let shrinking = ShrinkingPool::with_replicas(input, name, desired, desired.replicas())?;
+    let topology = input.observed.topology(name)?;
+    let pod = shrinking.pod(ordinal);
+    let mut stopped = BTreeSet::new();
+    match input.observed.objects.get(&pod) {
+        Some(live) if live.is_terminating() => drop(stopped.insert(wait_for_stop(plan, &pod))),
+        Some(_) => return None,
+        None => {}
+    }
+    let address = members::address(input.stack, &desired.stateful_set.name, ordinal);
+    let member = topology.members.get(&address);
+    if member.is_some_and(|member| member.state == MemberState::Running) {
+        // The pod was deleted moments ago, or the member runs somewhere other than its name suggests.
+        return None;
+    }
+    let departing = match shrinking.plan_departure(input, &mut topology.clone(), ordinal) {
+        Ok(departing) => departing,
+        Err(why) => {
+            let member = member?;
+            let holds = wording::replica_count(member.regions, terms_for_member(&member.kind));
+            let restore_help = match retired_pools::is_retired(desired) {
+                true => "To restore the member, add its pool back to the stack".to_owned(),
+                false => "To restore the member, increase `nodes`".to_owned(),
+            };
+            let forced =
+                forced_removal::forced_removal(input, shrinking.cluster, topology, &address);
+            let offer = forced.ok().map(|it| forced_removals::suggestion(&pod, &it));
+            let (offer, consents) = offer.unzip();
+            let offer = offer.map(|it| format!(" {it}."));
+            let text = format!(
+                "The database lists {} as {} ({holds}), but its StatefulSet no longer includes that member. tsinfra \
+                 keeps the member and its PVC: {}. {restore_help}.{}",
+                pod.name,
+                member.status,
+                departures::refusal(input, &shrinking, why).reason,
+                offer.unwrap_or_default()
+            );
+            match consents {
+                Some(consents) => kept.note_remedy(&pod.name, MemberFix::Consent(consents), text),
+                None => kept.note(text),
+            }
+            return None;
+        }
+    };
+    let precondition = shrinking.expect_removed(&departing);
+    let database = &input.desired.clusters.get(name)?.database;
+    let timed = (&departing, shrinking.drain_seconds(input), false);
+    let drained = drain(plan, &shrinking, database, timed, Vec::new(), &stopped);
+    stopped.extend(drained);
+    Some((precondition, stopped))
+}
+
+pub fn wait_for_stop(plan: &mut PlanDraft, pod: &ObjectKey) -> StepId {
+    let (title, until) = (format!("wait for {pod} to stop"), Until::Gone { object: pod.clone() });
+    let because = "the pod must stop before its PVC is deleted";
+    let step = Step::waiting(title, because, BTreeSet::new(), until, STOP_TIMEOUT_SECONDS_MIN);
+    plan.add_step(StepName::Stopped(pod), step)
+}

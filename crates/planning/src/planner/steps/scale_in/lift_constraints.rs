@@ -1,0 +1,50 @@
+//! Lifts the constraints that kept data off compute members, after the last of them is removed. Lifting them earlier would move
+//! data onto departing members.
+
+use std::collections::BTreeSet;
+
+use db_engine::drivers::driver;
+use db_engine::engine::{MemberState, Topology, host};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::plan::step::StepId;
+
+use crate::desired::{DesiredCluster, members};
+use crate::planner::draft::{PlanDraft, drain_id};
+use crate::planner::input::PlanInput;
+use crate::planner::steps::databases::change_database;
+use crate::planner::steps::rebalance::move_regions;
+
+pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    for (name, cluster) in &input.desired.clusters {
+        if let Some(topology) = input.observed.topology(name) {
+            step(input, plan, (name, cluster), topology);
+        }
+    }
+}
+
+fn step(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster): (&str, &DesiredCluster),
+    topology: &Topology,
+) -> Option<StepId> {
+    let declared = input.stack.clusters.get(name)?;
+    let spec = members::spec(input.stack, declared);
+    let change = driver(declared.engine).remove_constraints(&spec, topology)?;
+    let mut after = BTreeSet::new();
+    for (address, member) in &topology.members {
+        let drain =
+            drain_id(ObjectKey::namespaced(Kind::Pod, &input.stack.namespace, host(address)));
+        if plan.steps.contains(&drain) {
+            after.insert(drain);
+        } else if topology.compute_members.contains(address) || member.state == MemberState::Unknown
+        {
+            // Defer to a later plan: this member would receive data, or keep the database from becoming idle.
+            return None;
+        }
+    }
+    after.extend(move_regions::prepare_moves(input, plan, (name, cluster)));
+    let change_name = change.name.clone();
+    let step = change_database::step(input, cluster, (name, cluster.seed_pool()?), change, after)?;
+    Some(plan.add_statement(name, &change_name, step))
+}

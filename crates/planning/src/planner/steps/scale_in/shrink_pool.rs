@@ -1,0 +1,115 @@
+//! Scale-in, one member at a time from the highest ordinal. Each member is drained and removed from the database, then the
+//! StatefulSet is scaled down, then the member's PVCs are deleted (safety rules 2, 6 and 7).
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use tsinfra_model::k8s::fields;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName};
+use tsinfra_model::plan::{Change, ChangeOperation};
+use tsinfra_model::wording::count;
+use tsinfra_model::world::Preview;
+
+use crate::desired::DesiredCluster;
+use crate::planner::draft::{PlanDraft, update_id};
+use crate::planner::facts::membership::departures::ShrinkingPool;
+use crate::planner::facts::membership::removal::DepartingMember;
+use crate::planner::facts::membership::{durations, removal};
+use crate::planner::facts::objects::differences::restarts_members;
+use crate::planner::input::PlanInput;
+use crate::planner::steps::scale_in::drain::{
+    remove_one_at_a_time, {self},
+};
+use crate::planner::steps::{stateful_set, waits};
+
+/// Adds the steps that scale in a pool. Later steps wait for the final update of the pool's StatefulSet.
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (cluster, shrinking): (&DesiredCluster, &ShrinkingPool<'_>),
+    change: &Change,
+    after: &BTreeSet<StepId>,
+    can_empty: bool,
+) {
+    let (name, pool) = (&shrinking.cluster.name, shrinking.desired);
+    let Some(live) = shrinking.live else { return };
+    let restart =
+        change.fields.iter().any(|field| restarts_members(input, &pool.stateful_set, field));
+    if restart || change.operation != ChangeOperation::Update {
+        let other_change =
+            if restart { "restart the remaining members" } else { "re-create the StatefulSet" };
+        plan.findings.block(
+            input.stack.pool_address(name, &pool.name),
+            Rule::ScaleIn,
+            format!("cannot scale in and {other_change} in the same plan"),
+            format!(
+                "set nodes = {} and apply the other changes first, then scale in",
+                shrinking.current_replicas
+            ),
+        );
+    }
+    remove_one_at_a_time(
+        input,
+        plan,
+        shrinking,
+        (&cluster.database, after, can_empty),
+        |plan, departing, after| {
+            let scale_step = shrink(input, plan, (shrinking, live), change, departing, after);
+            let after =
+                drain::force_delete(input, plan, shrinking, departing.1, [scale_step].into());
+            let is_last = departing.0 == pool.replicas();
+            if is_last && removal::pod_to_force_delete(input, departing.1).is_some() {
+                let because = "the remaining members must be ready";
+                return [waits::wait_rolled_out(plan, pool, departing.0, because, after)].into();
+            }
+            after
+        },
+    );
+}
+
+/// Adds a step that lowers a StatefulSet's replica count by one to stop a decommissioned member.
+fn shrink(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (shrinking, live): (&ShrinkingPool<'_>, &LiveObject),
+    change: &Change,
+    (ordinal, departing): (u32, &DepartingMember),
+    after: BTreeSet<StepId>,
+) -> StepId {
+    let (set, is_last) = (&shrinking.desired.stateful_set, ordinal == shrinking.desired.replicas());
+    let manifest =
+        input.desired.objects.get(set).map(|object| with_replicas(&object.manifest, ordinal));
+    let manifest = manifest.unwrap_or_default();
+    // The first update also applies all other changes, so later updates must expect them.
+    let before = match input.previews.get(set).map(|it| &it.result) {
+        Some(Preview::Stored(stored)) if ordinal + 1 < shrinking.current_replicas => stored,
+        _ => &live.value,
+    };
+    let digest = fields::digest(&manifest, &with_replicas(before, ordinal + 1));
+    let mut expects = vec![shrinking.expect_removed(departing)];
+    if ordinal + 1 == shrinking.current_replicas {
+        let (object, uid) = (set.clone(), live.uid().to_owned());
+        expects.push(Expect::Unchanged { object, uid, digest: digest.clone() });
+    }
+    let members = count(ordinal as usize, "member");
+    let force = change.fields.iter().any(|field| field.drifted_by.is_some());
+    let uid = live.uid().to_owned();
+    let action = Action::Update { object: set.clone(), uid, digest, manifest, force };
+    let title = format!("scale {set} down to {members} (stops {})", departing.pod.name);
+    let until = shrinking.scale_down_condition(input, (ordinal, departing), true);
+    let timeout = durations::ready_seconds(shrinking.desired);
+    let step =
+        Step { expects, until, ..Step::immediate(action, title, &change.reason, after, timeout) };
+    match is_last {
+        true => stateful_set::add_step(input, plan, (set, update_id(set)), step),
+        false => plan.add_step(StepName::Shrink(set, ordinal), step),
+    }
+}
+
+fn with_replicas(set: &Value, replicas: u32) -> Value {
+    let mut set = set.clone();
+    set["spec"]["replicas"] = json!(replicas);
+    set
+}

@@ -1,0 +1,84 @@
+//! Plans volume expansion. PVCs are expanded first, then `recreate_set` re-creates the StatefulSet so that future PVCs get the
+//! new size. No member restarts.
+//!
+//! The order is: the StorageClass (if the stack now allows expansion), all PVCs in parallel, then the StatefulSet. No extra state
+//! is needed: a StatefulSet or PVC with the old size shows that the expansion is incomplete.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{Action, Step, StepId, Until};
+
+use crate::desired::DesiredPool;
+use crate::planner::draft::{PlanDraft, after_reconcile};
+use crate::planner::facts::storage::expansion::{
+    ClaimExpansion, {self},
+};
+use crate::planner::input::PlanInput;
+use crate::planner::rules::storage::claim_expansion;
+use crate::planner::steps::teardown::remove::expect_same;
+
+/// The timeout for an expansion. Cloud CSI drivers take minutes per volume and queue requests, and failures are retried with
+/// backoff.
+const EXPAND_SECONDS: u64 = 3600;
+
+/// Adds a step for each PVC to expand, and returns the steps that can run before the StatefulSet is re-created. A PVC without a
+/// pod is expanded after that, because the file system is resized only on the node of a running pod.
+pub fn add_expansion_steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    pool: &DesiredPool,
+    after: &BTreeSet<StepId>,
+) -> Vec<StepId> {
+    let mut first = Vec::new();
+    for claim in expansion::expansions(input, pool) {
+        let ClaimExpansion { key, live, .. } = claim;
+        let class = live.as_claim().class_name().unwrap_or_default();
+        let mut after = after.clone();
+        after.extend(after_reconcile(&ObjectKey::cluster_scoped(Kind::StorageClass, class)));
+        match expansion::has_member(input, pool, key) {
+            true => first.push(expansion::expand_id(key)),
+            false => after.extend(after_reconcile(&pool.stateful_set)),
+        }
+        add_step(plan, &claim, "the stack increases the storage size of its pool", after);
+    }
+    first
+}
+
+/// Expands single PVCs that are filling up. Their StatefulSets keep the size that the stack declares.
+pub fn requested(input: &PlanInput<'_>, plan: &mut PlanDraft, sizes: &BTreeMap<ObjectKey, String>) {
+    let claims = input.model.pools().flat_map(|pool| expansion::claim_sizes(input, pool));
+    for claim in claims.filter_map(|it| Some(ClaimExpansion { to: sizes.get(it.key)?, ..it })) {
+        if let Some((why, help)) = claim_expansion::cannot_expand(input, &claim) {
+            plan.findings.block(claim.key, Rule::Growth, why, help);
+        }
+        let because = "its volume is filling up";
+        plan.changes.insert(claim.key.clone(), claim_expansion::change(&claim, because));
+        add_step(plan, &claim, because, BTreeSet::new());
+    }
+}
+
+fn add_step(
+    plan: &mut PlanDraft,
+    claim: &ClaimExpansion<'_>,
+    because: &str,
+    after: BTreeSet<StepId>,
+) {
+    let ClaimExpansion { key, live, from, to: size } = *claim;
+    let action = Action::Expand {
+        claim: key.clone(),
+        uid: live.uid().to_owned(),
+        volume: live.as_claim().volume_name().unwrap_or_default().to_owned(),
+        from: from.to_owned(),
+        to: size.to_owned(),
+    };
+    let title = match claim.needs_larger_request() {
+        true => format!("expand {key} to {size}"),
+        false => format!("wait for the pending expansion of {key} to {size}"),
+    };
+    let until = Until::Expanded { claim: key.clone(), size: size.to_owned() };
+    let step = Step { until, ..Step::immediate(action, title, because, after, EXPAND_SECONDS) };
+    let expects = vec![expect_same(key, live)];
+    plan.add_step(expansion::expand_id(key), Step { expects, ..step });
+}

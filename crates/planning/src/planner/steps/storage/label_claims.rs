@@ -1,0 +1,118 @@
+//! Annotates PVCs with their database and member IDs. The IDs identify a PVC's owner if the database does not respond, or lists a
+//! different member under that name (rule 7).
+
+use std::collections::BTreeMap;
+
+use tsinfra_model::k8s::object::ANNOTATION_DATABASE;
+use tsinfra_model::plan::identity::{
+    ClaimOwners, {self},
+};
+use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
+use tsinfra_model::wording::count;
+
+use crate::desired::{DesiredCluster, DesiredPool, members};
+use crate::planner::draft::{PlanDraft, join_id};
+use crate::planner::facts::databases::database;
+use crate::planner::facts::membership::dead_member;
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::missing_volumes;
+use crate::planner::input::PlanInput;
+use crate::planner::timeouts::API_TIMEOUT_SECONDS;
+
+/// Adds a step per pool that annotates its PVCs with database and member IDs. If the plan does not wait for a pool to join (such
+/// as ConfigNodes before the database responds), the last pool that joins annotates those PVCs too.
+pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    for (name, cluster) in &input.desired.clusters {
+        let joins = |pool: &&DesiredPool| plan.steps.contains(&join_id(name, &pool.name));
+        let last = cluster.pools.iter().rfind(joins);
+        let mut by_pool: BTreeMap<&str, (&DesiredPool, ClaimOwners)> = BTreeMap::new();
+        for pool in &cluster.pools {
+            let step_pool = if joins(&pool) { pool } else { last.unwrap_or(pool) };
+            let claims = unidentified_claims(input, name, pool, last.is_some());
+            by_pool
+                .entry(&step_pool.name)
+                .or_insert_with(|| (step_pool, ClaimOwners::new()))
+                .1
+                .extend(claims);
+        }
+        for (pool, claims) in by_pool.into_values().filter(|(_, claims)| !claims.is_empty()) {
+            step(
+                input,
+                plan,
+                (name, cluster, pool),
+                claims,
+                join_id(name, &pool.name).if_planned(),
+            );
+        }
+    }
+}
+
+fn all_claims(input: &PlanInput<'_>, pool: &DesiredPool) -> ClaimOwners {
+    let claims = |ordinal| {
+        let address = members::address(input.stack, &pool.stateful_set.name, ordinal);
+        pool.claims_of(ordinal).map(move |claim| (claim, address.clone()))
+    };
+    (0..pool.replicas()).flat_map(claims).collect()
+}
+
+/// The PVCs that lack their database and member ID annotations. `include_future` adds PVCs that do not exist yet.
+fn unidentified_claims(
+    input: &PlanInput<'_>,
+    name: &str,
+    pool: &DesiredPool,
+    include_future: bool,
+) -> ClaimOwners {
+    let topology = input.observed.topology(name);
+    let mut claims = all_claims(input, pool);
+    claims.retain(|claim, address| {
+        let Some(live) = input.observed.objects.get(claim) else { return include_future };
+        if dead_member::is_force_removed(input, claim) {
+            return true;
+        }
+        if missing_volumes::is_recreated(input, claim) {
+            return false;
+        }
+        let ids = topology.and_then(|topology| identity::member_annotations(topology, address));
+        let is_identified = match ids {
+            Some(ids) => identity::has_annotations(&live.value, &ids),
+            None => !include_future || live.annotation(ANNOTATION_DATABASE).is_some(),
+        };
+        !is_identified
+            && !live.is_terminating()
+            && ownership::is_managed(input.stack, input.observed, claim, live)
+    });
+    claims
+}
+
+/// Adds the step that annotates `claims` once the step `joined` has finished.
+pub fn step(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, cluster, pool): (&str, &DesiredCluster, &DesiredPool),
+    claims: ClaimOwners,
+    joined: StepId,
+) {
+    let display_name = input.stack.cluster_address(name);
+    let display_name = display_name.name();
+    let title = match claims.len() {
+        1 => format!("annotate 1 PVC of cluster `{display_name}` with its database and member IDs"),
+        many => {
+            format!(
+                "annotate {} of cluster `{display_name}` with their database and member IDs",
+                count(many, "PVC")
+            )
+        }
+    };
+    let action = Action::Identify {
+        set: pool.stateful_set.clone(),
+        stack: input.stack.name.clone(),
+        database: cluster.database.clone(),
+        // Use the observed ID, because the inventory may refer to a deleted cluster.
+        cluster_id: database::reported_id(input.observed, name).unwrap_or_default().to_owned(),
+        claims,
+    };
+    let because =
+        "the IDs identify the member that owns a PVC, even when the database does not respond";
+    let step = Step::immediate(action, title, because, [joined].into(), API_TIMEOUT_SECONDS);
+    plan.add_step(StepName::Identify(&pool.stateful_set), step);
+}

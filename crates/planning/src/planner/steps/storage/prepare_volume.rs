@@ -1,0 +1,151 @@
+//! Steps that prepare the directories of local tiers. A Job runs on the node before each PersistentVolume is created, so every
+//! volume has a directory with no foreign data in it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::plan::ChangeOperation;
+use tsinfra_model::plan::actions::job::NodeDirectory;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{Risk, StepId, StepName, Until};
+use tsinfra_model::stack::PrepareMode;
+use tsinfra_model::wording::count;
+
+use crate::desired::labels;
+use crate::desired::preparation::{
+    HELPER_DEADLINE_SECONDS, PreparationJob, {self},
+};
+use crate::planner::draft::PlanDraft;
+use crate::planner::input::PlanInput;
+use crate::planner::steps::storage::helper_job::HelperJob;
+use crate::planner::timeouts::API_TIMEOUT_SECONDS;
+
+const MAX_COMMANDS: usize = 6;
+
+const POD_SECURITY_LABEL: &str = "pod-security.kubernetes.io/enforce";
+
+/// The Pod Security level that `hostPath` volumes require.
+const REQUIRED_LEVEL: &str = "privileged";
+
+/// Adds a Job that prepares the directory of each new local volume, and a wait for all directories of each tier. Returns the
+/// Jobs, and the last step for each volume.
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+) -> (BTreeSet<ObjectKey>, BTreeMap<ObjectKey, StepId>) {
+    let volumes: BTreeMap<ObjectKey, PreparationJob> = plan
+        .changes
+        .iter()
+        .filter(|(key, change)| {
+            key.kind == Kind::PersistentVolume && change.operation == ChangeOperation::Create
+        })
+        .filter_map(|(key, _)| {
+            let manifest = &input.desired.objects.get(key)?.manifest;
+            Some((key.clone(), preparation::preparation(input.stack, manifest)?))
+        })
+        .collect();
+    let last_steps: BTreeMap<ObjectKey, StepId> = volumes
+        .iter()
+        .map(|(volume, it)| (volume.clone(), preparation_job(input, it).steps(input, plan)))
+        .collect();
+    for (tier, objects) in &input.desired.tiers {
+        let title =
+            format!("wait for the directories of `{}` to be ready", input.stack.tier_address(tier));
+        let after = objects.iter().filter_map(|key| last_steps.get(key)).cloned().collect();
+        let because = "all directories must be ready before any member starts";
+        plan.steps.add_milestone(StepName::Directories(tier).into(), title, because, after);
+    }
+    if let Some(first) = volumes.values().next() {
+        let tier = labels::tier_of(&first.manifest).unwrap_or_default();
+        check_pod_security(input, plan, tier, (volumes.len(), "prepare"), || {
+            format!(
+                "remove `prepare` and create the directories manually: {}",
+                manual_commands(volumes.values())
+            )
+        });
+    }
+    (volumes.into_values().map(|preparation| preparation.job).collect(), last_steps)
+}
+
+fn preparation_job<'a>(input: &PlanInput<'_>, preparation: &'a PreparationJob) -> HelperJob<'a> {
+    let PreparationJob { job, manifest, directory, mode: how } = preparation;
+    let (verb, setting) = match how {
+        PrepareMode::Create => ("prepare", "create"),
+        PrepareMode::Expect => ("check", "expect"),
+    };
+    let tier = labels::tier_of(manifest).unwrap_or_default();
+    let because = format!("`{}` sets prepare = \"{setting}\"", input.stack.tier_address(tier));
+    directory_job((job, manifest), (verb, directory), because)
+}
+
+/// A Job that starts at once and works in a directory of a node. `verb` names the work in step titles.
+pub fn directory_job<'a>(
+    (job, manifest): (&'a ObjectKey, &'a Value),
+    (verb, NodeDirectory { node, path }): (&str, &NodeDirectory),
+    because: String,
+) -> HelperJob<'a> {
+    HelperJob {
+        job,
+        manifest,
+        task: format!("{verb} {path} on {node}"),
+        success: Until::JobCompleted { object: job.clone() },
+        // Kubernetes needs time to mark the Job as failed after its deadline.
+        timeout_seconds: HELPER_DEADLINE_SECONDS + API_TIMEOUT_SECONDS,
+        because,
+        is_suspended: false,
+        expects: Vec::new(),
+        risk: Risk::None,
+        bytes: 0,
+    }
+}
+
+fn manual_commands<'a>(preparations: impl Iterator<Item = &'a PreparationJob>) -> String {
+    let mut nodes: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for PreparationJob { directory: NodeDirectory { node, path }, .. } in preparations {
+        nodes.entry(node).or_default().insert(path);
+    }
+    let commands = nodes.iter().map(|(node, paths)| {
+        let paths: Vec<&str> = paths.iter().copied().collect();
+        format!("`mkdir -p {}` on {node}", paths.join(" "))
+    });
+    let mut commands: Vec<String> = commands.collect();
+    let more = commands.len().saturating_sub(MAX_COMMANDS);
+    commands.truncate(MAX_COMMANDS);
+    if more > 0 {
+        commands.push(format!("and likewise on {}", count(more, "more node")));
+    }
+    commands.join(", ")
+}
+
+/// Refuses a storage tier if the namespace's Pod Security label forbids its hostPath Jobs, and otherwise adds a note. A
+/// cluster-wide restriction is detected only when the apply waits for a Job.
+pub fn check_pod_security(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    tier: &str,
+    (jobs, operation): (usize, &str),
+    manual_fix: impl FnOnce() -> String,
+) {
+    let name = &input.stack.namespace;
+    let live = input.observed.objects.get(&ObjectKey::cluster_scoped(Kind::Namespace, name));
+    match live.and_then(|live| live.label(POD_SECURITY_LABEL)) {
+        None | Some(REQUIRED_LEVEL) => plan.findings.note(format!(
+            "{} hostPath directories to {operation} them. A hostPath mount requires Pod Security level `{REQUIRED_LEVEL}` in \
+             namespace `{name}`.",
+            match jobs {
+                1 => "1 Job mounts".to_owned(),
+                jobs => format!("{jobs} Jobs mount"),
+            },
+        )),
+        Some(level) => plan.findings.block(
+            input.stack.tier_address(tier),
+            Rule::PodSecurity,
+            format!(
+                "namespace `{name}` enforces Pod Security level `{level}`, but the Jobs that {operation} directories \
+                 require `{REQUIRED_LEVEL}`"
+            ),
+            format!("{}. Alternatively, label the namespace {POD_SECURITY_LABEL}={REQUIRED_LEVEL}", manual_fix()),
+        ),
+    }
+}

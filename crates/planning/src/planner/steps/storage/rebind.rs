@@ -1,0 +1,142 @@
+//! Re-creates deleted PVCs on their stranded volumes. The result is the same as after a destroy that retained the PVCs, so the
+//! next plan starts the members under the rules for retained data.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use tsinfra_model::inventory::Inventory;
+use tsinfra_model::k8s::object::{ANNOTATION_REBOUND, Kind, ObjectKey};
+use tsinfra_model::k8s::views::ClaimView;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::actions::expansion::bytes;
+use tsinfra_model::plan::selection::Selection;
+use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName};
+use tsinfra_model::plan::{Change, ChangeOperation, DEFAULT_CREATE_REASON, FieldChange};
+
+use crate::planner::draft::{PlanDraft, after_namespace, create_id};
+use crate::planner::facts::objects::parts;
+use crate::planner::facts::storage::stranded::{
+    StrandedVolume, {self},
+};
+use crate::planner::input::PlanInput;
+use crate::planner::rules::storage::stranded::{StrandedChoice, choice, refuse, report_rebinding};
+use crate::planner::state;
+use crate::planner::timeouts::API_TIMEOUT_SECONDS;
+
+const BECAUSE: &str = "its PVC was deleted, and you confirmed that the volume can be bound again";
+
+/// Rebinds or refuses the selected clusters that have stranded volumes, and returns the state to save. Returns `None` if there
+/// are none. Otherwise the plan must contain nothing else, because the other rules assume that a member without a PVC is new.
+pub fn steps(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    selection: &Selection,
+) -> Option<Inventory> {
+    let (mut clusters, _) = stranded::clusters(input);
+    clusters.retain(|it| choice(input, it) != StrandedChoice::StartEmpty);
+    let namespace = ObjectKey::cluster_scoped(Kind::Namespace, &input.stack.namespace);
+    let live_namespace = input.observed.objects.get(&namespace);
+    if clusters.is_empty() || live_namespace.is_some_and(LiveObject::is_terminating) {
+        return None;
+    }
+    let parts = parts::parts(input.stack, input.desired, input.observed);
+    clusters.retain(|it| it.model.sets().any(|set| selection.selects(set, &parts)));
+    if clusters.is_empty() {
+        return None;
+    }
+    let mut inventory = state::refreshed(input);
+    for cluster in &clusters {
+        if choice(input, cluster) != StrandedChoice::Rebind {
+            plan.findings.merge(refuse(cluster));
+            continue;
+        }
+        plan.findings.merge(report_rebinding(input, cluster));
+        for volume in &cluster.current {
+            rebind(input, plan, volume);
+            inventory.items.entry(volume.claim.clone()).or_default();
+            inventory.stranded_volumes.insert(volume.key.name.clone());
+        }
+        // If this apply is interrupted, the next plan must choose the same volumes.
+        for volume in &cluster.others {
+            inventory.stranded_volumes.remove(&volume.key.name);
+        }
+    }
+    let wanted = input.desired.objects.get(&namespace);
+    if let Some(object) = wanted.filter(|_| live_namespace.is_none() && !plan.changes.is_empty()) {
+        let what = (&namespace, object.manifest.clone(), object.summary.clone());
+        create(plan, what, DEFAULT_CREATE_REASON, BTreeSet::new());
+    }
+    Some(inventory)
+}
+
+fn rebind(input: &PlanInput<'_>, plan: &mut PlanDraft, volume: &StrandedVolume<'_>) {
+    let StrandedVolume { key, live, claim } = volume;
+    let Some(manifest) = claim_manifest(input, volume) else { return };
+    let mut after = after_namespace(claim);
+    if let Some(old) = live.as_volume().claim_uid() {
+        let (object, uid, old) = ((*key).clone(), live.uid().to_owned(), old.to_owned());
+        let expects = vec![
+            Expect::BelongsTo { object: object.clone(), uid: uid.clone(), claim: old.clone() },
+            Expect::Absent { object: claim.clone() },
+        ];
+        let path = ".spec.claimRef.uid".to_owned();
+        let field = FieldChange { path, before: Some(json!(old)), after: None, drifted_by: None };
+        let released =
+            volume.released_at().map(|at| format!(", released {at}")).unwrap_or_default();
+        let change = Change {
+            operation: ChangeOperation::Update,
+            reason: BECAUSE.to_owned(),
+            summary: format!("the volume of {}{released}", claim.name),
+            fields: vec![field],
+        };
+        plan.changes.insert(object.clone(), change);
+        let title = format!("reserve {key} for a new PVC {}", claim.name);
+        let action = Action::Reserve { volume: object, uid, claim: old };
+        let step = Step::immediate(action, title, BECAUSE, after, API_TIMEOUT_SECONDS);
+        after = [plan.add_step(StepName::Reserve(claim), Step { expects, ..step })].into();
+    }
+    let summary = format!("on volume {}", key.name);
+    create(plan, (claim, manifest, summary), "its volume still holds the member's data", after);
+}
+
+/// Returns the PVC that the StatefulSet would create, but tied to the volume so that no new volume is provisioned.
+fn claim_manifest(input: &PlanInput<'_>, volume: &StrandedVolume<'_>) -> Option<Value> {
+    let (names, claim) = (&input.stack.names, &volume.claim);
+    let set = &input.desired.objects.get(&names.set_of_claim(claim)?)?.manifest;
+    let template = names.template_of_claim(set, claim)?;
+    let mut labels = template["metadata"]["labels"].as_object()?.clone();
+    labels.extend(set["spec"]["selector"]["matchLabels"].as_object()?.clone());
+    let mut spec = template["spec"].clone();
+    spec["volumeName"] = json!(volume.key.name);
+    // A PVC does not bind to a smaller volume. The next plan expands the volume.
+    let sizes = [ClaimView(template).request(), volume.live.as_volume().capacity()];
+    spec["resources"]["requests"]["storage"] =
+        json!(sizes.into_iter().flatten().min_by_key(|it| bytes(it)));
+    Some(json!({
+        "apiVersion": claim.kind.api_version(),
+        "kind": claim.kind.as_str(),
+        "metadata": {
+            "name": claim.name,
+            "namespace": claim.namespace,
+            "labels": labels,
+            "annotations": { ANNOTATION_REBOUND: volume.key.name },
+        },
+        "spec": spec,
+    }))
+}
+
+fn create(
+    plan: &mut PlanDraft,
+    (key, manifest, summary): (&ObjectKey, Value, String),
+    because: &str,
+    after: BTreeSet<StepId>,
+) {
+    let reason = because.to_owned();
+    let change = Change { operation: ChangeOperation::Create, reason, summary, fields: Vec::new() };
+    plan.changes.insert(key.clone(), change);
+    let action = Action::Create { object: key.clone(), manifest };
+    let step =
+        Step::immediate(action, format!("create {key}"), because, after, API_TIMEOUT_SECONDS);
+    let expects = vec![Expect::Absent { object: key.clone() }];
+    plan.add_step(create_id(key), Step { expects, ..step });
+}

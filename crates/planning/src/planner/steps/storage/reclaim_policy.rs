@@ -1,0 +1,158 @@
+//! Changes `reclaim` of a CSI tier in place: patches the existing volumes, then re-creates the StorageClass. No data moves.
+//!
+//! The StorageClass comes last. Until then it differs from the tier, so the next plan continues an interrupted change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_TIER, ObjectKey};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::actions::volume::held_claim_uid;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
+use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
+use tsinfra_model::stack::{Reclaim, Tier};
+
+use crate::desired::storage::policy;
+use crate::planner::draft::{PlanDraft, create_id, delete_id};
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::claims;
+use crate::planner::input::PlanInput;
+use crate::planner::refusal::RefusalDraft;
+use crate::planner::steps::teardown::remove::delete_step;
+use crate::planner::timeouts::API_TIMEOUT_SECONDS;
+
+type KeyedObject<'a> = (&'a ObjectKey, &'a LiveObject);
+
+/// Adds the steps that apply each CSI tier's reclaim policy. Call it after planning PVC deletions. Returns each PVC whose volume
+/// is patched, with the patch step.
+pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a ObjectKey, StepId)> {
+    let (mut patches, mut recreated) = (Vec::new(), BTreeMap::new());
+    let mut by_class: BTreeMap<&str, Vec<KeyedObject<'a>>> = BTreeMap::new();
+    for claim in ownership::owned(input).filter(|(key, _)| key.kind == Kind::PersistentVolumeClaim)
+    {
+        by_class
+            .entry(claim.1.as_claim().class_name().unwrap_or_default())
+            .or_default()
+            .push(claim);
+    }
+    for tier in input.stack.storage.values().filter(|tier| !tier.is_local()) {
+        let class = ObjectKey::cluster_scoped(Kind::StorageClass, input.stack.storage_class(tier));
+        let is_recreated =
+            plan.changes.get(&class).is_some_and(|it| it.operation == ChangeOperation::Replace);
+        // A volume that an administrator set to `Retain` changes only together with its class.
+        if tier.reclaim == Reclaim::Delete && !is_recreated {
+            continue;
+        }
+        let address = input.stack.tier_address(&tier.name);
+        let is_in_tier =
+            |(_, claim): &&KeyedObject<'_>| claim.label(LABEL_TIER) == Some(&tier.name);
+        let claims = by_class.get(class.name.as_str()).into_iter().flatten().filter(is_in_tier);
+        let patched: Vec<_> =
+            claims.filter_map(|it| Some((it.0, patch_volume(input, plan, tier, *it)?))).collect();
+        if is_recreated {
+            recreated.insert(class.clone(), patched.iter().map(|(_, id)| id.clone()).collect());
+        }
+        patches.extend(patched);
+        if tier.reclaim == Reclaim::Delete {
+            require_consent(input, plan, &address.to_string());
+        }
+        let live = input.observed.objects.get(&class).filter(|_| !is_recreated);
+        let deletes = live.is_some_and(|live| live.as_class().reclaim_policy() != Some("Retain"));
+        let mut changes = plan.changes.keys().filter_map(|key| input.desired.pool_of(key));
+        if deletes && changes.any(|(.., pool)| pool.tiers.contains(&tier.name)) {
+            plan.findings.note(format!(
+                "StorageClass `{}` provisions volumes with reclaim policy Delete, but {address} sets `reclaim` to \
+                 `retain`. `tsinfra apply STACK` sets new volumes to Retain in a second plan.",
+                class.name
+            ));
+        }
+    }
+    recreated.into_iter().for_each(|(class, after)| recreate_class(input, plan, &class, after));
+    patches
+}
+
+/// Adds a step that sets the reclaim policy of a PVC's volume to that of its storage tier, if that is needed and safe.
+fn patch_volume(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    tier: &Tier,
+    (key, claim): KeyedObject<'_>,
+) -> Option<StepId> {
+    let (volume, live) = claims::volume_of(input, claim)?;
+    let (from, to) = (live.as_volume().reclaim_policy()?, policy(tier.reclaim));
+    let is_bound = live.as_volume().claim_uid() == Some(claim.uid());
+    // With `Delete`, the data of a PVC that is about to be deleted would be lost without a step that shows it.
+    let cluster = claim.label(LABEL_CLUSTER)?;
+    let stays = input.desired.clusters.contains_key(cluster)
+        && !input.desired.is_surplus_claim(key, cluster)
+        && !claim.is_terminating()
+        && !plan.steps.contains(&delete_id(key));
+    let is_safe = stays || tier.reclaim == Reclaim::Retain;
+    if from == to || !is_bound || !is_safe || held_claim_uid(&live.value).is_some() {
+        return None;
+    }
+    let (uid, claim) = (live.uid().to_owned(), claim.uid().to_owned());
+    let expects =
+        vec![Expect::BelongsTo { object: volume.clone(), uid: uid.clone(), claim: claim.clone() }];
+    let action = Action::SetReclaim { volume: volume.clone(), uid, claim, policy: to.to_owned() };
+    let title = format!("set the reclaim policy of the volume of {key} to {to}");
+    let because = format!(
+        "{} sets `reclaim = \"{}\"`",
+        input.stack.tier_address(&tier.name),
+        to.to_lowercase()
+    );
+    let step = Step::immediate(action, title, &because, BTreeSet::new(), API_TIMEOUT_SECONDS);
+    let field = FieldChange {
+        path: ".spec.persistentVolumeReclaimPolicy".to_owned(),
+        before: Some(from.into()),
+        after: Some(to.into()),
+        drifted_by: None,
+    };
+    let summary = format!("the volume of {}", key.name);
+    let change = Change {
+        operation: ChangeOperation::Update,
+        reason: because,
+        summary,
+        fields: vec![field],
+    };
+    plan.changes.entry(volume.clone()).or_insert(change);
+    Some(plan.add_step(StepName::Reclaim(key), Step { expects, ..step }))
+}
+
+/// Deletes the StorageClass and creates it again. Existing volumes and PVCs are not affected.
+fn recreate_class(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    class: &ObjectKey,
+    after: BTreeSet<StepId>,
+) {
+    let both = input.observed.objects.get(class).zip(input.desired.objects.get(class));
+    let Some((live, wanted)) = both else { return };
+    let because = "the reclaim policy of a StorageClass is immutable";
+    let title = format!("delete {class} (its volumes are kept)");
+    let until = Until::Gone { object: class.clone() };
+    let step = Step { title, until, ..delete_step((class, live), because, after) };
+    plan.add_step(delete_id(class), Step { timeout_seconds: API_TIMEOUT_SECONDS, ..step });
+    let action = Action::Create { object: class.clone(), manifest: wanted.manifest.clone() };
+    let title = format!("re-create {class} with the new reclaim policy");
+    let step =
+        Step::immediate(action, title, because, [delete_id(class)].into(), API_TIMEOUT_SECONDS);
+    let expects = vec![Expect::Gone { object: class.clone() }];
+    plan.add_step(create_id(class), Step { expects, ..step });
+}
+
+fn require_consent(input: &PlanInput<'_>, plan: &mut PlanDraft, tier: &str) {
+    if input.consents.contains(tier) {
+        plan.findings.used_consents.insert(tier.to_owned());
+        plan.findings.note(format!(
+            "Warning: possible data loss. From now on, `destroy` and scale-in delete the data on the volumes of {tier}."
+        ));
+        return;
+    }
+    let refusal = RefusalDraft::new(
+        "possible data loss: this plan changes `reclaim` from `retain` to `delete`, so `destroy` and scale-in would \
+         delete the data on the tier's volumes",
+        format!("set `reclaim = \"retain\"`, or confirm with --consent {tier}"),
+    );
+    plan.findings.refuse(tier, Rule::Consent, refusal.with_consents([tier]));
+}

@@ -1,0 +1,193 @@
+//! Deletes a whole stack, or the objects that it no longer declares.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tsinfra_model::k8s::kinds::KindPhase;
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_POOL, ObjectKey};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
+
+use crate::planner::draft::{PlanDraft, delete_id};
+use crate::planner::facts::databases::certificates;
+use crate::planner::facts::membership::members::{
+    DOMAIN_CONTROL, {self},
+};
+use crate::planner::facts::membership::{durations, orphans, retired_pools};
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::claims::is_held_for_claim;
+use crate::planner::input::PlanInput;
+use crate::planner::rules::membership::failed_members;
+use crate::planner::rules::objects::consent;
+use crate::planner::steps::teardown::remove::{delete, deletion};
+use crate::planner::steps::teardown::{delete_password, delete_storage, purge_data};
+use crate::planner::timeouts::{API_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
+
+const STACK_DESTROYED: &str = "the stack is being destroyed";
+
+/// Deletes everything that the stack owns: members first, then their dependencies. Each tier decides whether its PVCs and volumes
+/// are kept. Deleting a whole cluster needs consent but no drain.
+pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    let clusters: BTreeSet<String> = ownership::owned(input)
+        .filter_map(|(_, live)| live.label(LABEL_CLUSTER).map(str::to_owned))
+        .collect();
+    for cluster in &clusters {
+        let before = plan.steps.all().len();
+        delete_cluster(input, plan, cluster, STACK_DESTROYED);
+        if plan.steps.all().len() > before {
+            plan.findings.merge(consent::check_protection(input, cluster));
+            // Another file with the same stack name may declare it.
+            let recorded =
+                input.observed.inventory.as_ref().and_then(|it| it.clusters.get(cluster)?.engine);
+            let declared = input.stack.clusters.get(cluster).map(|it| it.engine);
+            if declared.is_none() || recorded.is_some_and(|it| Some(it) != declared) {
+                plan.findings.merge(consent::consent(input, cluster));
+            }
+        }
+    }
+    let leftovers: Vec<_> = ownership::owned(input)
+        .filter(|(key, live)| {
+            live.label(LABEL_CLUSTER).is_none() && key.kind.info().phase == KindPhase::Storage
+        })
+        .collect();
+    delete_storage::steps(input, plan, &leftovers, STACK_DESTROYED);
+    for object in
+        ownership::owned(input).filter(|(key, _)| key.kind.info().phase == KindPhase::Automation)
+    {
+        delete(plan, object, STACK_DESTROYED, BTreeSet::new());
+    }
+}
+
+/// Deletes owned objects that the stack no longer declares. Deleting a whole cluster requires consent.
+pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    let stays = |key: &ObjectKey| match key.kind {
+        Kind::PersistentVolumeClaim | Kind::ConfigMap => true,
+        // A tier may refer to a class that the stack created for another tier, or for an earlier version of this tier.
+        Kind::StorageClass => input.desired.foreign_classes.contains_key(&key.name),
+        // The next plan deletes the Secret, after the members have restarted without it.
+        Kind::Secret => input
+            .observed
+            .objects
+            .get(key)
+            .is_some_and(|it| certificates::is_served(input, (key, it))),
+        _ => false,
+    };
+    let undeclared: Vec<(&ObjectKey, &LiveObject)> = ownership::owned(input)
+        .filter(|(key, _)| !input.desired.objects.contains_key(key) && !stays(key))
+        .filter(|(_, live)| !delete_password::is_password(live))
+        .collect();
+    let undeclared_cluster = |live: &LiveObject| {
+        let name = live.label(LABEL_CLUSTER)?;
+        (!input.desired.clusters.contains_key(name)).then(|| name.to_owned())
+    };
+    let clusters: BTreeSet<String> =
+        undeclared.iter().filter_map(|(_, live)| undeclared_cluster(live)).collect();
+    for cluster in &clusters {
+        plan.findings.merge(consent::check_protection(input, cluster));
+        plan.findings.merge(consent::consent(input, cluster));
+        delete_cluster(input, plan, cluster, "the stack no longer declares its cluster");
+    }
+    let because = "the stack no longer declares it";
+    let is_standalone = |(key, live): &(&ObjectKey, &LiveObject)| {
+        undeclared_cluster(live).is_none() && !is_held_for_claim(key, live)
+    };
+    let mut storage = Vec::new();
+    for (key, live) in undeclared.into_iter().filter(is_standalone) {
+        match key.kind {
+            kind if kind.info().phase == KindPhase::Storage => storage.push((key, live)),
+            // `retire_pool` has already planned or refused the removal.
+            Kind::StatefulSet => {}
+            Kind::Service if retired_pools::is_retired_pool_service(input, key) => {}
+            _ => {
+                let step = deletion(plan, (key, live), because, BTreeSet::new());
+                plan.add_step(
+                    delete_id(key),
+                    Step { timeout_seconds: API_TIMEOUT_SECONDS, ..step },
+                );
+            }
+        }
+    }
+    delete_storage::steps(input, plan, &storage, because);
+}
+
+/// Deletes a cluster's members, then its supporting objects, then its PVCs.
+fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, because: &str) {
+    let of_cluster: Vec<(&ObjectKey, &LiveObject)> =
+        ownership::owned_by_cluster(input, cluster).collect();
+    let sets: Vec<_> = of_cluster.iter().filter(|(key, _)| key.kind == Kind::StatefulSet).collect();
+    // Data members stop before the ConfigNodes, so that they can report their shutdown.
+    let mut data: BTreeSet<StepId> = sets
+        .iter()
+        .filter(|(_, live)| !members::is_control(live))
+        .map(|(key, _)| delete_id(key))
+        .collect();
+    let orphans = orphaned_pods(input, cluster, &sets);
+    let storing = orphans.iter().filter(|(_, domain)| *domain != DOMAIN_CONTROL);
+    data.extend(storing.map(|(set, _)| stopped_id(set)));
+    for (set, domain) in &orphans {
+        let after = if domain == DOMAIN_CONTROL { data.clone() } else { BTreeSet::new() };
+        delete_pods(input, plan, set, because, &after);
+    }
+    for (key, live) in &sets {
+        let after = if members::is_control(live) { data.clone() } else { BTreeSet::new() };
+        let until = Until::PodsGone { object: (*key).clone() };
+        let step = Step { until, ..deletion(plan, (key, live), because, after) };
+        plan.add_step(
+            delete_id(key),
+            Step { timeout_seconds: durations::stop_seconds(live), ..step },
+        );
+    }
+    let mut stopped: BTreeSet<StepId> = sets.iter().map(|(key, _)| delete_id(key)).collect();
+    stopped.extend(orphans.keys().map(stopped_id));
+    let supporting =
+        of_cluster.iter().filter(|(key, _)| key.kind.info().phase == KindPhase::Support);
+    for object in supporting.filter(|(_, live)| !delete_password::is_password(live)) {
+        delete(plan, *object, because, stopped.clone());
+    }
+    purge_data::delete_claims(input, plan, &of_cluster, &stopped);
+    delete_password::steps(input, plan, &of_cluster, because, &stopped);
+    plan.findings.merge(failed_members::note_stuck_pods(input, cluster));
+    plan.findings.merge(consent::report_unlabeled_claims(input, &sets));
+}
+
+/// Maps each missing StatefulSet whose pods remain (after an interrupted destroy or an orphaning delete) to the pods'
+/// quorum-domain label. A StatefulSet that still exists is excluded, even if the stack no longer owns it.
+fn orphaned_pods(
+    input: &PlanInput<'_>,
+    cluster: &str,
+    sets: &[&(&ObjectKey, &LiveObject)],
+) -> BTreeMap<ObjectKey, String> {
+    let pods = ownership::pods_of_cluster(input, cluster);
+    let set_of = |(key, pod): (&ObjectKey, &LiveObject)| {
+        let name = input.stack.names.set_name(cluster, pod.label(LABEL_POOL)?);
+        let set = ObjectKey { kind: Kind::StatefulSet, name, ..key.clone() };
+        let domain = pod.label(LABEL_DOMAIN).unwrap_or_default().to_owned();
+        let exists = input.observed.objects.contains_key(&set);
+        (!exists && !sets.iter().any(|(live, _)| **live == set)).then_some((set, domain))
+    };
+    pods.filter_map(set_of).collect()
+}
+
+fn stopped_id(set: &ObjectKey) -> StepId {
+    StepName::Stopped(set).into()
+}
+
+/// Deletes orphaned pods, and waits for all pods of the StatefulSet to stop.
+fn delete_pods(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    set: &ObjectKey,
+    because: &str,
+    after: &BTreeSet<StepId>,
+) {
+    let mut deleted: BTreeSet<StepId> = BTreeSet::new();
+    for (key, pod) in orphans::for_stateful_set(input, set) {
+        let until = Until::Gone { object: key.clone() };
+        let step = deletion(plan, (key, pod), because, after.clone());
+        let step = Step { until, timeout_seconds: STOP_TIMEOUT_SECONDS_MIN, ..step };
+        deleted.insert(plan.add_step(delete_id(key), step));
+    }
+    let title = format!("wait for the remaining pods of {set} to stop");
+    let until = Until::PodsGone { object: set.clone() };
+    let step = Step::waiting(title, because, deleted, until, STOP_TIMEOUT_SECONDS_MIN);
+    plan.add_step(stopped_id(set), step);
+}

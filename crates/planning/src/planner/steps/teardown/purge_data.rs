@@ -1,0 +1,205 @@
+//! Steps that delete PVCs and their data.
+//!
+//! A PVC cannot be deleted conditionally: a pod may start using it without changing its UID or resource version (observed on
+//! Kubernetes 1.36.3), and the volume is deleted with it. So the plan first retains each volume, then deletes its PVC, and purges
+//! the volumes in separate steps once all PVCs are gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tsinfra_model::k8s::object::{Kind, LABEL_TIER, ObjectKey};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::PlanPurpose;
+use tsinfra_model::plan::actions::volume::held_claim_uid;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::{Expect, Step, StepId, Until};
+use tsinfra_model::stack::Reclaim;
+
+use crate::planner::draft::{PlanDraft, delete_id};
+use crate::planner::facts::databases::database;
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::claims::{
+    DeletionEffect, KeepReason, {self},
+};
+use crate::planner::input::PlanInput;
+use crate::planner::steps::teardown::purge_volume::{
+    DELETED, Purge, leftover_purge, retain_volume,
+};
+use crate::planner::steps::teardown::remove::{delete, deletion, keep};
+
+/// The most volume deletions that may each depend directly on all PVC deletions. With more volumes, only the first deletion has
+/// those dependencies and the rest wait for it, so that the plan does not grow quadratically.
+const MAX_PARALLEL_PURGES: usize = 32;
+
+const NO_VOLUME: &str = "its tier's reclaim policy is Delete, and it is not bound to a volume";
+
+const DECOMMISSIONED: &str = "the volume is no longer needed after its member is decommissioned";
+
+/// Marks the volume of a deleted PVC as kept. Refuses the plan if the volume would be deleted with the PVC.
+pub fn keep_volume(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    claim: &ObjectKey,
+    live: &LiveObject,
+    why: &str,
+) {
+    let Some((volume, volume_live)) = claims::volume_of(input, live) else { return };
+    // In an apply, `reclaim_policy` sets the volumes of such a tier to `Retain` first.
+    let tier = live.label(LABEL_TIER).and_then(|tier| input.stack.storage.get(tier));
+    let is_patched = input.purpose == PlanPurpose::Apply
+        && held_claim_uid(&volume_live.value).is_none()
+        && tier.is_some_and(|tier| {
+            tier.reclaim == Reclaim::Retain
+                && !tier.is_local()
+                && live.as_volume().class_name() == Some(&input.stack.storage_class(tier))
+        });
+    if volume_live.as_volume().reclaim_policy() == Some("Delete") && !is_patched {
+        let reason = format!(
+            "data loss: deleting this PVC would also delete volume {}, and {why}",
+            volume.name
+        );
+        let help =
+            format!("set persistentVolumeReclaimPolicy: Retain on {volume}, then plan again");
+        plan.findings.block(claim, Rule::Reclaim, reason, help);
+    }
+    keep(plan, volume, volume_live, why);
+}
+
+/// Deletes a decommissioned member's PVC after its StatefulSet has scaled in. The tier's reclaim policy decides whether the
+/// volume is kept. Does nothing if the deletion is already planned.
+pub fn delete_departed_claim(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    claim: &ObjectKey,
+    decommissioned: Expect,
+    after: &BTreeSet<StepId>,
+) {
+    let Some(live) = input.observed.objects.get(claim) else { return };
+    if !ownership::is_managed(input.stack, input.observed, claim, live)
+        || live.is_terminating()
+        || plan.steps.contains(&delete_id(claim))
+    {
+        return;
+    }
+    if let Some(other) = database::foreign_cluster_id(input, live) {
+        let why =
+            format!("it belongs to a different database (ID {other}), which tsinfra cannot query");
+        keep(plan, claim, live, &why);
+        return;
+    }
+    let fate = claims::deletion_effect(input, live);
+    let (mut after, volume) = (after.clone(), claims::volume_of(input, live));
+    let expects = unused_preconditions(input, claim, decommissioned);
+    if let (DeletionEffect::Kept(why), Some((volume, volume_live))) = (&fate, volume)
+        && volume_live.as_volume().reclaim_policy() == Some("Delete")
+    {
+        let why = format!("{why}, but deleting the PVC would also delete the volume");
+        keep(plan, claim, live, &why);
+        keep(plan, volume, volume_live, &why);
+        return;
+    }
+    match (&fate, volume) {
+        (DeletionEffect::Kept(why), Some((volume, live))) => {
+            keep(plan, volume, live, &format!("{why}, even for decommissioned members"));
+        }
+        (DeletionEffect::Purged(volume, volume_live), _) => {
+            // The volume must not change before its member is decommissioned.
+            let start = (after.clone(), expects.as_slice());
+            after.extend(retain_volume(input, plan, (claim, live), (volume, volume_live), start));
+        }
+        _ => {}
+    }
+    let mut step = deletion(plan, (claim, live), DECOMMISSIONED, after);
+    if let (DeletionEffect::Kept(_), Some((volume, _))) | (&DeletionEffect::Purged(volume, _), _) =
+        (&fate, volume)
+    {
+        step.until = Until::Released { claim: claim.clone(), volume: volume.clone() };
+    }
+    step.expects.extend(expects.clone());
+    plan.add_step(delete_id(claim), step);
+    if let DeletionEffect::Purged(volume, volume_live) = fate {
+        let purge = Purge::new(claim.clone(), live.uid(), volume, volume_live);
+        purge.add_step(plan, [delete_id(claim)].into(), expects);
+    }
+}
+
+/// The preconditions for deleting a decommissioned member's storage: the database no longer lists the member, its pod is gone,
+/// and its StatefulSet will not re-create the pod.
+pub fn unused_preconditions(
+    input: &PlanInput<'_>,
+    claim: &ObjectKey,
+    decommissioned: Expect,
+) -> Vec<Expect> {
+    let pod = Expect::Gone { object: decommissioned.object().clone() };
+    let set = input.stack.names.owner_of_claim(claim);
+    let set = set.map(|(object, replicas)| match input.observed.objects.contains_key(&object) {
+        true => Expect::ReplicasAtMost { object, replicas },
+        false => Expect::Gone { object },
+    });
+    set.into_iter().chain([pod, decommissioned]).collect()
+}
+
+/// Deletes or keeps a stopped cluster's PVCs according to their tiers, then purges the volumes of the deleted PVCs.
+pub fn delete_claims(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &[(&ObjectKey, &LiveObject)],
+    stopped: &BTreeSet<StepId>,
+) {
+    let claims = || cluster.iter().filter(|(key, _)| key.kind == Kind::PersistentVolumeClaim);
+    let mut purges = Vec::new();
+    // A member's volumes are useless without each other, so keeping one keeps all.
+    let kept: BTreeMap<&str, KeepReason> = claims()
+        .filter_map(|(key, live)| {
+            let why = match claims::deletion_effect(input, live) {
+                _ if database::foreign_cluster_id(input, live).is_some() => {
+                    KeepReason::ForeignSibling
+                }
+                DeletionEffect::Kept(why) => why,
+                DeletionEffect::NoData | DeletionEffect::Purged(..) => return None,
+            };
+            Some((input.stack.names.member_of_claim(key)?, why))
+        })
+        .collect();
+    for (key, live) in claims() {
+        if let Some(other) = database::foreign_cluster_id(input, live) {
+            let why = format!("it belongs to a different database (ID {other})");
+            keep(plan, key, live, &why);
+            continue;
+        }
+        let keep_reason =
+            input.stack.names.member_of_claim(key).and_then(|member| kept.get(member));
+        match keep_reason
+            .map_or_else(|| claims::deletion_effect(input, live), |why| DeletionEffect::Kept(*why))
+        {
+            DeletionEffect::Kept(why) => {
+                keep(plan, key, live, &why.to_string());
+                if let Some((volume, live)) = claims::volume_of(input, live) {
+                    keep(plan, volume, live, &format!("{why}, and the volume is bound to a PVC"));
+                }
+            }
+            DeletionEffect::NoData => delete(plan, (key, live), NO_VOLUME, stopped.clone()),
+            DeletionEffect::Purged(volume, volume_live) => {
+                let mut after = stopped.clone();
+                let start = (BTreeSet::new(), &[][..]);
+                after.extend(retain_volume(input, plan, (key, live), (volume, volume_live), start));
+                let until = Until::Released { claim: (*key).clone(), volume: volume.clone() };
+                let step = deletion(plan, (key, live), DELETED, after);
+                plan.add_step(delete_id(key), Step { until, ..step });
+                purges.push(Purge::new((*key).clone(), live.uid(), volume, volume_live));
+            }
+        }
+    }
+    for (key, live) in cluster.iter().filter(|(key, _)| key.kind == Kind::PersistentVolume) {
+        purges.extend(leftover_purge(input, plan, key, live));
+    }
+    let mut after = stopped.clone();
+    after.extend(claims().map(|(key, _)| delete_id(key).if_planned()));
+    if purges.len() > MAX_PARALLEL_PURGES {
+        let first = purges.remove(0);
+        let all_claims = std::mem::replace(&mut after, [first.id()].into());
+        first.add_step(plan, all_claims, Vec::new());
+    }
+    for purge in purges {
+        purge.add_step(plan, after.clone(), Vec::new());
+    }
+}

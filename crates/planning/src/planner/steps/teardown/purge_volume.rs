@@ -1,0 +1,123 @@
+//! Permanent deletion of a volume. The volume is retained while its PVC is deleted, then purged in a separate step.
+
+use std::collections::BTreeSet;
+
+use tsinfra_model::k8s::object::{LABEL_CLUSTER, LABEL_POOL, LABEL_TIER, Labels, ObjectKey};
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::actions::volume::is_held;
+use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
+use tsinfra_model::plan::{Change, ChangeOperation};
+
+use crate::desired::labels;
+use crate::planner::draft::PlanDraft;
+use crate::planner::facts::storage::claims;
+use crate::planner::input::PlanInput;
+use crate::planner::timeouts::{API_TIMEOUT_SECONDS, VOLUME_DELETE_TIMEOUT_SECONDS};
+
+pub const DELETED: &str = "its tier's reclaim policy is Delete";
+
+/// Adds the step that retains a volume when its PVC is deleted. Returns `None` if an earlier apply already retained it.
+pub fn retain_volume(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (claim, claim_live): (&ObjectKey, &LiveObject),
+    (volume, live): (&ObjectKey, &LiveObject),
+    (after, preconditions): (BTreeSet<StepId>, &[Expect]),
+) -> Option<StepId> {
+    if is_held(&live.value, claim_live.uid()) {
+        return None;
+    }
+    let (uid, claim_uid) = (live.uid().to_owned(), claim_live.uid().to_owned());
+    let mut labels: Labels = labels::for_stack(input.stack);
+    for name in [LABEL_CLUSTER, LABEL_POOL, LABEL_TIER] {
+        labels.extend(claim_live.label(name).map(|value| (name.to_owned(), value.to_owned())));
+    }
+    let mut expects = vec![Expect::BelongsTo {
+        object: volume.clone(),
+        uid: uid.clone(),
+        claim: claim_uid.clone(),
+    }];
+    expects.extend_from_slice(preconditions);
+    let action = Action::Hold { volume: volume.clone(), uid, claim: claim_uid, labels };
+    let title = format!("retain the volume of {claim} until a later step deletes it");
+    let because = "deleting the PVC must not delete the data yet";
+    let step = Step::immediate(action, title, because, after, API_TIMEOUT_SECONDS);
+    Some(plan.add_step(StepName::Hold(claim), Step { expects, ..step }))
+}
+
+/// A volume to delete permanently, and the PVC that identifies it.
+pub struct Purge {
+    pub(crate) claim: ObjectKey,
+    claim_uid: String,
+    volume: ObjectKey,
+    uid: String,
+    bytes: u64,
+    /// Whether an interrupted run left the volume behind.
+    is_leftover: bool,
+}
+
+impl Purge {
+    pub fn new(claim: ObjectKey, claim_uid: &str, volume: &ObjectKey, live: &LiveObject) -> Self {
+        Self {
+            claim,
+            claim_uid: claim_uid.to_owned(),
+            volume: volume.clone(),
+            uid: live.uid().to_owned(),
+            bytes: claims::volume_bytes(live),
+            is_leftover: false,
+        }
+    }
+
+    /// The ID of the step that deletes the volume. A leftover volume's ID includes its name, because its PVC name may be reused.
+    pub fn id(&self) -> StepId {
+        match self.is_leftover {
+            true => StepName::PurgeLeftover(&self.claim, &self.volume.name).into(),
+            false => StepName::Purge(&self.claim).into(),
+        }
+    }
+
+    /// Adds the step that permanently deletes the volume, with `expects` as extra preconditions.
+    pub fn add_step(self, plan: &mut PlanDraft, after: BTreeSet<StepId>, expects: Vec<Expect>) {
+        let id = self.id();
+        let Self { claim, claim_uid, volume, uid, bytes, is_leftover } = self;
+        let belongs = Expect::BelongsTo {
+            object: volume.clone(),
+            uid: uid.clone(),
+            claim: claim_uid.clone(),
+        };
+        let step = Step {
+            title: match is_leftover {
+                true => format!("delete {volume}, left over from {claim}"),
+                false => format!("delete the volume of {claim}"),
+            },
+            because: DELETED.to_owned(),
+            expects: [vec![belongs, Expect::Gone { object: claim.clone() }], expects].concat(),
+            after,
+            until: Until::Gone { object: volume.clone() },
+            action: Action::Purge { volume, uid, claim: claim_uid },
+            timeout_seconds: VOLUME_DELETE_TIMEOUT_SECONDS,
+            risk: Risk::Deletes,
+            bytes,
+        };
+        plan.add_step(id, step);
+    }
+}
+
+/// Plans the deletion of a volume that an interrupted run left behind after deleting its PVC.
+pub fn leftover_purge(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    key: &ObjectKey,
+    live: &LiveObject,
+) -> Option<Purge> {
+    let (claim, claim_uid) = claims::released_claim(live)?;
+    if input.observed.objects.get(&claim).is_some_and(|live| live.uid() == claim_uid) {
+        return None;
+    }
+    let summary = live.as_volume().capacity().unwrap_or_default().to_owned();
+    let because = format!("an earlier run deleted its PVC {}", claim.name);
+    let operation = ChangeOperation::Delete;
+    plan.changes
+        .insert(key.clone(), Change { operation, reason: because, summary, fields: Vec::new() });
+    Some(Purge { is_leftover: true, ..Purge::new(claim, claim_uid, key, live) })
+}

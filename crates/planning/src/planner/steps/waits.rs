@@ -1,0 +1,187 @@
+//! Steps that wait for members to become ready or for a database to become idle.
+
+use std::collections::BTreeSet;
+
+use db_engine::database_change::DatabaseCondition;
+use db_engine::drivers::driver;
+use db_engine::engine::{MemberState, host};
+use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
+use tsinfra_model::wording::count;
+
+use crate::desired::DesiredPool;
+use crate::planner::draft::{PlanDraft, after_reconcile, join_id, ready_id, reconcile_ids};
+use crate::planner::facts::membership::durations::{
+    move_seconds, {self},
+};
+use crate::planner::facts::membership::members;
+use crate::planner::input::PlanInput;
+use crate::planner::timeouts::{IDLE_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
+
+pub const NEEDED_LATER: &str = "later steps depend on these members";
+
+/// Waits until the pool's StatefulSet has exactly `replicas` members, all ready.
+pub fn wait_rolled_out(
+    plan: &mut PlanDraft,
+    pool: &DesiredPool,
+    replicas: u32,
+    because: &str,
+    after: BTreeSet<StepId>,
+) -> StepId {
+    let members = count(replicas as usize, pool.title);
+    let title = format!("wait for {members} of `{}` to be ready", pool.stateful_set.name);
+    let until = Until::RolledOut { object: pool.stateful_set.clone(), replicas };
+    let step = Step::waiting(title, because, after, until, durations::ready_seconds(pool));
+    plan.add_step(ready_id(&pool.stateful_set), step)
+}
+
+/// Whether the plan changes a pool's StatefulSet or waits for its members to be ready.
+fn is_reconciled(plan: &PlanDraft, pool: &DesiredPool) -> bool {
+    reconcile_ids(&pool.stateful_set).iter().any(|id| plan.steps.contains(id))
+}
+
+/// Waits for a pool's members to be ready and to join, unless the plan already changes or awaits the pool.
+pub fn ensure_pool_wait(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &str,
+    pool: &DesiredPool,
+    because: &str,
+) {
+    if !is_reconciled(plan, pool) {
+        wait_rolled_out(plan, pool, pool.replicas(), NEEDED_LATER, BTreeSet::new());
+        wait_joined(input, plan, cluster, pool, because);
+    }
+}
+
+/// Adds a wait for the database to become idle, if it is running an operation that finishes automatically. `pool` names the pool
+/// that needs the wait.
+pub fn wait_idle(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (name, pool): (&str, &str),
+    timeout_seconds: u64,
+    after: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    let Some(topology) = input.observed.topology(name) else {
+        return after;
+    };
+    let Some(why) = topology.busy_reason().filter(|_| topology.blocked_removals.is_empty()) else {
+        return after;
+    };
+    let title = format!(
+        "wait for cluster `{}` to finish pending operations and sync its replicas",
+        input.stack.cluster_address(name).name()
+    );
+    let until = Until::Database { cluster: name.to_owned(), fact: DatabaseCondition::Idle };
+    let timeout_seconds = timeout_seconds.max(IDLE_TIMEOUT_SECONDS);
+    [plan.add_idle_wait(name, pool, Step::waiting(title, why, after, until, timeout_seconds))]
+        .into()
+}
+
+pub fn idle_waits(plan: &PlanDraft, name: &str) -> BTreeSet<StepId> {
+    plan.idle_waits.get(name).cloned().unwrap_or_default()
+}
+
+/// The last steps that send statements to a cluster's database. Member removals must follow them.
+pub fn last_statements(plan: &PlanDraft, name: &str) -> BTreeSet<StepId> {
+    plan.statements.get(name).cloned().unwrap_or_default()
+}
+
+/// The steps to depend on in order to run after a pool's members have joined the database. Unplanned steps are ignored.
+pub fn join_steps(cluster: &str, pool: &DesiredPool) -> impl Iterator<Item = StepId> + use<> {
+    let joined = join_id(cluster, &pool.name).if_planned();
+    after_reconcile(&pool.stateful_set).into_iter().chain([joined])
+}
+
+/// Waits until the database lists a pool's members as running.
+pub fn wait_joined(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &str,
+    pool: &DesiredPool,
+    because: &str,
+) {
+    let step = joined_step(input, plan, (cluster, pool), because);
+    add_join(plan, (cluster, pool), step);
+}
+
+/// Adds a step that waits for a pool to join. If the StatefulSet has no step, [`ensure_pool_wait`] may replace this step.
+pub fn add_join(plan: &mut PlanDraft, (cluster, pool): (&str, &DesiredPool), step: Step) {
+    match is_reconciled(plan, pool) {
+        true => drop(plan.add_step(join_id(cluster, &pool.name), step)),
+        false => plan.steps.add_fallback(join_id(cluster, &pool.name), step),
+    }
+}
+
+/// Builds the step that waits for all members of a pool to join. The timeout is longer if one must finish decommissioning.
+pub fn joined_step(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    (cluster, pool): (&str, &DesiredPool),
+    because: &str,
+) -> Step {
+    let mut addresses = pool.addresses.clone();
+    let mut timeout = JOIN_TIMEOUT_SECONDS;
+    if let Some(topology) = input.observed.topology(cluster) {
+        addresses.retain(|address| !topology.blocked_removals.contains(address));
+        let engine = input.stack.clusters.get(cluster).map(|it| driver(it.engine));
+        let is_kept = |id: i64| engine.is_some_and(|engine| engine.cancel_removal(id).is_some());
+        let is_departing = |address: &&String| {
+            let member = topology.members.get(*address);
+            member.is_some_and(|it| it.state == MemberState::Leaving && !is_kept(it.id))
+        };
+        let departing: Vec<&str> =
+            addresses.iter().filter(is_departing).map(|it| host(it)).collect();
+        if !departing.is_empty() {
+            timeout += move_seconds(input, cluster, members::pool_bytes(input, pool));
+            note_rejoining(plan, pool, &departing);
+        }
+    }
+    running_step(input, (cluster, pool), addresses, because, timeout)
+}
+
+/// The step that waits until the database lists `addresses` as running.
+pub fn running_step(
+    input: &PlanInput<'_>,
+    (cluster, pool): (&str, &DesiredPool),
+    addresses: BTreeSet<String>,
+    because: &str,
+    timeout_seconds: u64,
+) -> Step {
+    let members = count(addresses.len(), pool.title);
+    let title = format!(
+        "wait for the database to report {members} of `{}` as running",
+        pool.stateful_set.name
+    );
+    // Some members must first be admitted, or have their removal cancelled.
+    let admitted =
+        addresses.iter().map(|it| StepName::AddMember(&members::pod_at(pool, it)).into());
+    let after = admitted.chain(reconcile_ids(&pool.stateful_set)).map(StepId::if_planned).collect();
+    let joined = until_serving(input, cluster, addresses);
+    Step::waiting(title, because, after, joined, timeout_seconds)
+}
+
+/// The condition that members have joined, their pods are Ready, and no region group has lost its leader since planning.
+pub fn until_serving(input: &PlanInput<'_>, cluster: &str, addresses: BTreeSet<String>) -> Until {
+    let leaderless = match input.observed.topology(cluster) {
+        Some(topology) => topology.leaderless.clone(),
+        _ => Vec::new(),
+    };
+    Until::Joined { cluster: cluster.to_owned(), addresses, leaderless: Some(leaderless) }
+}
+
+/// Adds a note that members which the stack still declares must finish an earlier decommissioning before they rejoin.
+fn note_rejoining(plan: &mut PlanDraft, pool: &DesiredPool, departing: &[&str]) {
+    let (are, they, rejoin) = match departing {
+        [_] => ("is", "the decommissioned member", "rejoins"),
+        _ => ("are", "the decommissioned members", "rejoin"),
+    };
+    plan.findings.note_for(
+        [&pool.stateful_set],
+        format!(
+            "{} {are} still being decommissioned, which cannot be cancelled. After the data has moved to other \
+             members, {they} {rejoin} the cluster with no data. `apply` waits until then.",
+            departing.join(", ")
+        ),
+    );
+}

@@ -1,0 +1,389 @@
+//! Produces a plan: observes the cluster, dry-runs the changed objects and calls the planner.
+//!
+//! This is not in `cli`, so that tests plan exactly as the commands do.
+
+pub mod maintenance;
+pub mod member_name;
+pub mod metrics;
+pub mod names;
+pub mod placement;
+pub mod requested;
+mod takeover;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::drivers::driver;
+use db_engine::engine::{Login, Topology};
+use futures_util::{StreamExt, stream};
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::observed::{DatabaseScope, DatabaseView, Observed, ReadScope};
+use tsinfra_model::plan::graph::DependencyCycle;
+use tsinfra_model::plan::selection::{
+    Address, PartialDestroyError, PlanSelection, Selection, UnknownAddress,
+};
+use tsinfra_model::plan::{Connection, MembershipSnapshot, Plan, PlanBasis, PlanPurpose};
+use tsinfra_model::stack::{RequestedOperation, Stack, Target};
+use tsinfra_model::world::{DryRunRequest, Preview, ReadError, World};
+
+use crate::desired::naming::{Renames, renames};
+use crate::desired::{
+    Desired, members, scope, {self},
+};
+use crate::planner::facts::databases::regions;
+use crate::planner::facts::objects::{field_managers, parts};
+use crate::planner::input::{PlanInput, Previewed};
+use crate::planner::model::Model;
+use crate::planner::rules::membership::{capacity, failed_members};
+use crate::planner::{
+    state, {self},
+};
+use crate::survey::member_name::MemberNameError;
+
+/// The maximum number of concurrent dry runs. A dry run costs the API server ten times as much as a GET (measured).
+const CONCURRENT_DRY_RUNS_MAX: usize = 8;
+
+/// How often one plan may read the cluster at most. Planning starts over if an object changes between the read and its dry run.
+const OBSERVATIONS_MAX: usize = 4;
+
+#[derive(Clone, Debug)]
+pub struct PlanRequest<'a> {
+    pub stack: &'a Stack,
+    /// The SHA-256 of the stack's text, in hex.
+    pub digest: &'a str,
+    pub purpose: PlanPurpose,
+    /// The addresses that the user passed with `--consent` to confirm risky changes.
+    pub consents: &'a [String],
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum PlanError {
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Cycle(#[from] DependencyCycle),
+    /// An address on the command line matches no part of the stack.
+    #[error(transparent)]
+    UnknownAddress(#[from] UnknownAddress),
+    /// A pool would be destroyed without its cluster.
+    #[error(transparent)]
+    PartialDestroy(#[from] PartialDestroyError),
+    #[error(transparent)]
+    UnknownMember(#[from] MemberNameError),
+    #[error(transparent)]
+    UnknownNode(#[from] maintenance::NodeNameError),
+}
+
+/// The desired and observed state of a stack.
+#[derive(Clone, Debug)]
+pub struct StackSurvey {
+    /// The stack, with renamed clusters, pools and tiers under the names that they were created with.
+    pub stack: Stack,
+    /// The mapping between original and current names.
+    pub naming: Renames,
+    pub desired: Desired,
+    pub observed: Observed,
+}
+
+/// Reads a stack's live objects and databases, plus whatever `extend_scope` adds. If the first read reveals renames or custom
+/// object names, the stack is read again under those names.
+pub async fn observe(
+    world: &dyn World,
+    stack: &Stack,
+    extend_scope: impl Fn(&mut ReadScope),
+) -> Result<StackSurvey, ReadError> {
+    let read = async |stack: &Stack| {
+        let mut scope = scope::scope(stack);
+        extend_scope(&mut scope);
+        world.observe(&scope).await
+    };
+    let mut observed = read(stack).await?;
+    let naming = renames(stack, &observed);
+    let mut stack = stack.with_original_names(&naming.current);
+    stack.names = names::in_effect(&stack, &observed);
+    if let Some(domain) = &naming.domain {
+        stack.cluster_domain.clone_from(domain);
+    }
+    if !naming.current.is_empty() || !stack.names.is_conventional() {
+        observed = read(&stack).await?;
+    }
+    observed.inherited_names = Some(stack.names.clone()).filter(|it| it != observed.names());
+    if !stack.backups.is_empty() {
+        observed.time = tsinfra_model::backup::unix_seconds(&world.timestamp());
+    }
+    let desired = desired::build(&stack, &observed);
+    Ok(StackSurvey { stack, naming, desired, observed })
+}
+
+pub async fn observe_for_plan(
+    world: &dyn World,
+    stack: &Stack,
+    purpose: PlanPurpose,
+) -> Result<StackSurvey, ReadError> {
+    let mut survey = observe(world, stack, |_| ()).await?;
+    if purpose == PlanPurpose::Apply {
+        takeover::read(world, &survey.stack, &mut survey.observed).await?;
+    }
+    let StackSurvey { stack, desired, observed, .. } = &survey;
+    let is_deleted =
+        |cluster: &str| purpose == PlanPurpose::Destroy || !stack.clusters.contains_key(cluster);
+    let mut more = scope::volumes(stack, desired, observed, is_deleted);
+    if purpose == PlanPurpose::Adopt {
+        // Cluster-scoped objects were listed only if they have the stack's label.
+        let unlisted = desired.objects.keys().filter(|key| !observed.objects.contains_key(key));
+        more.gets.extend(unlisted.cloned());
+    }
+    let mut are_bound = false;
+    if purpose == PlanPurpose::Apply {
+        more.replica_maps = replica_map_queries(&survey);
+        more.logins = unverified_logins(&survey);
+        are_bound = scope::needs_nodes(stack, observed);
+        more.nodes = are_bound || capacity::needs_node_list(stack, desired, observed);
+        more.nodes |= stack.requested.vacated_node().is_some()
+            || desired::pod::keepalive::needs_nodes(stack, observed);
+    }
+    if more != ReadScope::default() {
+        let seen = world.observe(&more).await?;
+        survey.observed.objects.extend(seen.objects);
+        if are_bound || more.nodes && desired::pod::keepalive::is_allowed(&survey.observed) {
+            // The location of the members' volumes determines how strict the topology spread can be. The Nodes' versions
+            // determine the pods' sysctls.
+            survey.desired = desired::build(&survey.stack, &survey.observed);
+        }
+        survey.observed.replica_maps = seen.replica_maps;
+        survey.observed.invalid_credentials = seen.invalid_credentials;
+    }
+    if purpose == PlanPurpose::Apply {
+        metrics::read(world, &survey.desired, &mut survey.observed).await?;
+    }
+    Ok(survey)
+}
+
+/// The databases whose login needs a check, because they have not yet accepted the credentials in their Secret. Unreachable
+/// databases and absent ones with stored data are skipped: they already have a password.
+fn unverified_logins(survey: &StackSurvey) -> Vec<DatabaseScope> {
+    let StackSurvey { stack, desired, observed, .. } = survey;
+    let stores = |cluster: &str| {
+        let pools = desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
+        let has_claim = |set: &ObjectKey| observed.claims_of(set).next().is_some();
+        observed.stored_cluster_id(cluster).is_some()
+            || pools.into_iter().any(|it| {
+                observed.objects.contains_key(&it.stateful_set) || has_claim(&it.stateful_set)
+            })
+    };
+    let is_new = |scope: &DatabaseScope| match observed.databases.get(&scope.cluster) {
+        Some(DatabaseView::Available(topology)) => topology.login != Login::Declared,
+        Some(DatabaseView::Unreachable { .. }) => false,
+        Some(DatabaseView::Absent) | None => !stores(&scope.cluster),
+    };
+    let databases = members::databases(stack).into_iter();
+    databases.filter(|scope| scope.credentials.is_some() && is_new(scope)).collect()
+}
+
+/// The reachable databases whose replica locations the planner needs, each with its topology.
+pub fn replica_map_queries(survey: &StackSurvey) -> Vec<(DatabaseScope, Topology)> {
+    let StackSurvey { stack, desired, observed, .. } = survey;
+    let needed = regions::clusters_needing_replica_map(stack, desired, observed);
+    let databases = members::databases(stack).into_iter().filter(|it| needed.contains(&it.cluster));
+    // A plan has no use for the locations of replicas that only the database can move.
+    let databases = databases.filter(|it| driver(it.engine).info().can_move_groups);
+    let reachable = databases.filter_map(|scope| match observed.databases.get(&scope.cluster) {
+        Some(DatabaseView::Available(topology)) => Some((scope, topology.clone())),
+        _ => None,
+    });
+    reachable.collect()
+}
+
+/// Creates a plan without writing anything.
+pub async fn plan(world: &dyn World, request: &PlanRequest<'_>) -> Result<Plan, PlanError> {
+    plan_selection(world, request, &Selection::default()).await
+}
+
+/// Plans the replacement of the member with this pod name, including only the steps that the replacement needs. Writes nothing.
+pub async fn plan_replacement(
+    world: &dyn World,
+    request: &PlanRequest<'_>,
+    member: &str,
+) -> Result<Plan, PlanError> {
+    let StackSurvey { stack, desired, observed, .. } =
+        observe(world, request.stack, |_| ()).await?;
+    let (pod, pool) = member_name::resolve(&stack, &desired, &observed, member)?;
+    let requested = RequestedOperation::Replace(pod.clone());
+    let stack = &Stack { requested, ..request.stack.clone() };
+    let request = PlanRequest { stack, ..request.clone() };
+    let selection = Selection { targets: vec![Address::ObjectOwner(pool)], ..Selection::default() };
+    let mut plan = plan_selection(world, &request, &selection).await?;
+    // A selection that covers everything is a full plan.
+    if plan.selection.as_ref().is_some_and(PlanSelection::is_complete) {
+        plan = self::plan(world, &request).await?;
+    }
+    let Some(refusal) = failed_members::check_running(&observed, &pod, &plan) else {
+        return Ok(plan);
+    };
+    // The pool's other changes were not requested, so the refusal stands alone.
+    let (changes, steps, notes) = Default::default();
+    Ok(Plan { changes, steps, notes, selection: None, refusals: vec![refusal], ..plan })
+}
+
+/// Plans the selected part of a stack without writing anything.
+pub async fn plan_selection(
+    world: &dyn World,
+    request: &PlanRequest<'_>,
+    selection: &Selection,
+) -> Result<Plan, PlanError> {
+    let consents: BTreeSet<String> = request.consents.iter().cloned().collect();
+    let DryRunSurvey { survey, previews, .. } =
+        observe_and_dry_run(world, request, &consents).await?;
+    let StackSurvey { stack, naming, desired, observed } = survey;
+    if !selection.is_all() {
+        let flags = match request.purpose {
+            PlanPurpose::Adopt | PlanPurpose::Forget => ["the address"; 2],
+            PlanPurpose::Apply | PlanPurpose::Destroy | PlanPurpose::Refresh => {
+                ["--target", "--exclude"]
+            }
+        };
+        let parts = parts::parts(&stack, &desired, &observed);
+        selection.check(&parts, flags)?;
+        if request.purpose == PlanPurpose::Destroy {
+            selection.check_destroy(&parts, &stack.names, flags[0])?;
+        }
+    }
+    let basis = PlanBasis {
+        target: world.target(),
+        connection: connection(request.stack),
+        stack_digest: request.digest.to_owned(),
+        tsinfra: env!("CARGO_PKG_VERSION").to_owned(),
+        stack_file: None,
+        sources: BTreeMap::new(),
+        databases: memberships(&observed),
+        ids: state::database_ids(&observed),
+        objects: state::objects(&stack, &observed),
+    };
+    let input = PlanInput {
+        stack: &stack,
+        naming: &naming,
+        desired: &desired,
+        observed: &observed,
+        model: &Model::new(&stack, &desired, &observed),
+        previews: &previews,
+        purpose: request.purpose,
+        basis: &basis,
+        consents: &consents,
+        moved: &selection.moved,
+    };
+    let plan = planner::plan_selection(&input, selection);
+    plan.order()?;
+    Ok(plan)
+}
+
+/// The membership of each database that responded.
+fn memberships(observed: &Observed) -> BTreeMap<String, MembershipSnapshot> {
+    let seen = observed.databases.iter().filter_map(|(cluster, view)| match view {
+        DatabaseView::Available(topology) => {
+            Some((cluster.clone(), MembershipSnapshot::from_topology(topology)))
+        }
+        DatabaseView::Absent | DatabaseView::Unreachable { .. } => None,
+    });
+    seen.collect()
+}
+
+/// The stack's connection settings, as stored in a plan.
+pub fn connection(stack: &Stack) -> Connection {
+    connection_to(&stack.target)
+}
+
+pub fn connection_to(target: &Target) -> Connection {
+    match target {
+        Target::Sandbox => Connection::Sandbox,
+        Target::Kubernetes { kubeconfig, context } => {
+            Connection::Kubernetes { kubeconfig: kubeconfig.clone(), context: context.clone() }
+        }
+    }
+}
+
+/// A snapshot of a stack's desired and live state, with the results of the server-side dry runs based on that snapshot.
+struct DryRunSurvey {
+    survey: StackSurvey,
+    previews: BTreeMap<ObjectKey, Previewed>,
+    /// The dry runs that failed because their object changed after tsinfra read it, each with the reason.
+    changed: Vec<(DryRunRequest, String)>,
+}
+
+/// Reads the cluster and dry-runs the changes. Repeats both if objects change in between, as during a concurrent apply. Stops if
+/// the same conflict occurs twice, because then the object exists but the read misses it.
+async fn observe_and_dry_run(
+    world: &dyn World,
+    request: &PlanRequest<'_>,
+    consents: &BTreeSet<String>,
+) -> Result<DryRunSurvey, ReadError> {
+    let mut seen = observe_and_dry_run_once(world, request, consents).await?;
+    for _ in 1..OBSERVATIONS_MAX {
+        if seen.changed.is_empty() {
+            break;
+        }
+        let before =
+            std::mem::replace(&mut seen, observe_and_dry_run_once(world, request, consents).await?);
+        if seen.changed == before.changed {
+            break;
+        }
+    }
+    match seen.changed.iter().find(|(draft, _)| draft.uid.is_some()) {
+        Some((DryRunRequest { object, .. }, why)) => {
+            Err(ReadError { operation: format!("dry run of {object}"), cause: why.clone() })
+        }
+        None => Ok(seen),
+    }
+}
+
+async fn observe_and_dry_run_once(
+    world: &dyn World,
+    request: &PlanRequest<'_>,
+    consents: &BTreeSet<String>,
+) -> Result<DryRunSurvey, ReadError> {
+    let survey = observe_for_plan(world, request.stack, request.purpose).await?;
+    let drafts = planner::dry_run_requests(
+        &survey.stack,
+        &survey.desired,
+        &survey.observed,
+        request.purpose,
+    );
+    let dry_runs = drafts.into_iter().map(|draft| {
+        let consented = consents.contains(&draft.object.to_string());
+        let restorers = survey.observed.objects.get(&draft.object).and_then(|it| it.restorers());
+        async move {
+            let previewed =
+                dry_run(world, &draft, consented, restorers.unwrap_or_default()).await?;
+            Ok::<_, ReadError>((draft, previewed))
+        }
+    });
+    let mut responses = stream::iter(dry_runs).buffer_unordered(CONCURRENT_DRY_RUNS_MAX);
+    let (mut previews, mut changed) = (BTreeMap::new(), Vec::new());
+    while let Some(response) = responses.next().await {
+        let (draft, previewed) = response?;
+        if let Preview::Stale(why) = &previewed.result {
+            changed.push((draft.clone(), why.clone()));
+        }
+        previews.insert(draft.object, previewed);
+    }
+    drop(responses);
+    changed.sort_by(|(one, _), (other, _)| one.object.cmp(&other.object));
+    Ok(DryRunSurvey { survey, previews, changed })
+}
+
+/// Dry-runs a server-side apply. If fields conflict and tsinfra may take them over from their managers, retries with `force`.
+async fn dry_run(
+    world: &dyn World,
+    draft: &DryRunRequest,
+    consented: bool,
+    restorers: BTreeSet<&str>,
+) -> Result<Previewed, ReadError> {
+    let mut response = world.preview(draft).await?;
+    let mut conflicts = Vec::new();
+    if let Preview::Conflict(contested) = &response.preview {
+        conflicts.clone_from(contested);
+        conflicts.retain(|(manager, _)| !restorers.contains(manager.as_str()));
+        if field_managers::can_take_over(&conflicts, consented) {
+            response = world.preview(&DryRunRequest { force: true, ..draft.clone() }).await?;
+        }
+    }
+    Ok(Previewed { conflicts, result: response.preview, warnings: response.warnings })
+}

@@ -1,0 +1,74 @@
+//! Reads what `status` needs to judge failure tolerance: KaiwuDB's range placement, and whether replication lag persists.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use db_engine::drivers::driver;
+use db_engine::engine::host;
+use db_engine::replication::{LinkState, links};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::replication::{Stream, holders};
+use tsinfra_model::observed::{Observed, ReadScope};
+use tsinfra_model::world::{ReadError, World, pause};
+
+use crate::desired::Desired;
+
+/// How long a peer may take to confirm a write before the lag counts as lasting. A healthy peer needs milliseconds. A restarted
+/// peer usually needs 10 to 30 s.
+pub const LAG_ALLOWANCE: Duration = Duration::from_secs(10);
+
+/// The pause between two reads of the replication metrics.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Adds the replica maps that no topology includes, and the overdue replication streams, to `observed`. Call this function after
+/// [`super::metrics::read`].
+pub async fn read(
+    world: &dyn World,
+    desired: &Desired,
+    observed: &mut Observed,
+) -> Result<(), ReadError> {
+    let databases = desired.clusters.values().map(|cluster| &cluster.database);
+    let replica_maps = databases
+        .filter(|database| !driver(database.engine).info().can_move_groups)
+        .filter_map(|it| Some((it.clone(), observed.topology(&it.cluster)?.clone())));
+    let scope = ReadScope { replica_maps: replica_maps.collect(), ..ReadScope::default() };
+    if !scope.replica_maps.is_empty() {
+        observed.replica_maps.extend(world.observe(&scope).await?.replica_maps);
+    }
+    let (scope, mut marks) = backlogs(desired, observed);
+    let end = world.elapsed() + LAG_ALLOWANCE;
+    while !marks.is_empty() && world.elapsed() < end {
+        pause(world, POLL_INTERVAL).await;
+        let metrics = world.observe(&scope).await?.metrics;
+        marks.retain(|(sender, stream), mark| {
+            let progress = metrics.get(sender).and_then(|it| it.as_ref().ok()?.get(stream));
+            progress.is_none_or(|progress| progress.copied < *mark)
+        });
+    }
+    observed.overdue = marks.into_keys().collect();
+    Ok(())
+}
+
+/// Returns the scope that reads the senders with a backlog, and the last write of each stream that has a backlog.
+fn backlogs(desired: &Desired, observed: &Observed) -> (ReadScope, BTreeMap<Stream, u64>) {
+    let (mut scope, mut marks) = (ReadScope::default(), BTreeMap::new());
+    for (name, cluster) in &desired.clusters {
+        let Some(topology) = observed.topology(name) else { continue };
+        let (database, groups) = (&cluster.database, || topology.data_groups.keys().copied());
+        let reports =
+            observed.replication_reports(database, &holders(database, topology, groups()));
+        let behind = links(topology, groups(), &reports, None).into_iter().filter_map(|link| {
+            let LinkState::Measured(progress) = link.state else { return None };
+            let sender =
+                || ObjectKey::namespaced(Kind::Pod, &database.namespace, host(link.sender));
+            (progress.lag() > 0)
+                .then(|| ((sender(), (link.group, link.peer.to_owned())), progress.written))
+        });
+        let behind: BTreeMap<Stream, u64> = behind.collect();
+        if !behind.is_empty() {
+            scope.add_metrics(database, behind.keys().map(|(sender, _)| sender.clone()).collect());
+        }
+        marks.extend(behind);
+    }
+    (scope, marks)
+}

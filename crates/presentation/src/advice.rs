@@ -1,0 +1,243 @@
+//! Suggests the next command for a problem that neither Kubernetes nor a running apply will fix.
+
+mod backups;
+mod certificates;
+mod problems;
+mod health;
+pub mod replication;
+pub mod tolerance;
+pub mod unattended;
+
+use problems::HealthProblem;
+use tsinfra_execution::apply::pods;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
+use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::drift::DriftKind;
+use tsinfra_model::plan::invocation::{Invocation, kubectl};
+use tsinfra_model::plan::remedy::MemberFix;
+use tsinfra_model::plan::step::Action;
+use tsinfra_model::plan::{Connection, Plan, Refusal};
+use tsinfra_model::stack::Stack;
+use tsinfra_planning::planner::rules::databases::login;
+use tsinfra_planning::survey::{StackSurvey, connection};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Advice {
+    /// A description of the problem, in full sentences.
+    pub why: String,
+    pub command: String,
+}
+
+/// The sentence that precedes the command for a member that may still recover.
+const IF_NO_RECOVERY: &str = " If the member will not recover, run:";
+
+impl Advice {
+    /// Returns the member that the suggested command replaces, if any.
+    pub fn replaced_member(&self, plan: &Plan, invocation: &Invocation) -> Option<String> {
+        let mut members = plan.remedies.keys();
+        let is_replaced = |name: &&String| {
+            MemberFix::Replace
+                .command(name)
+                .is_some_and(|template| invocation.command(&template) == self.command)
+        };
+        members.find(is_replaced).cloned()
+    }
+
+    /// Rewrites advice to replace a member, so that it explains why the replacement is refused and what to do first.
+    pub fn explain_refused_replacement(
+        &mut self,
+        member: &str,
+        refusal: &Refusal,
+        invocation: &Invocation,
+    ) {
+        let description = self.why.trim_end_matches(IF_NO_RECOVERY);
+        let reason = refusal.reason.strip_prefix(&format!("{member}: ")).unwrap_or(&refusal.reason);
+        let first =
+            format!("{member} cannot be replaced now: {reason}. How to fix: {}.", refusal.help);
+        self.why = invocation.expand_commands(&format!("{description} {first}"));
+        self.command = invocation.command("plan STACK");
+    }
+}
+
+/// Returns the next command, or `None` if there is no problem or it will resolve automatically.
+///
+/// `plan` is the plan for an apply, if one could be computed, with `STACK` still in its commands. `now` is the current
+/// time in the format of lock timestamps.
+pub fn next(
+    survey: &StackSurvey,
+    plan: Option<&Plan>,
+    invocation: &Invocation,
+    now: &str,
+) -> Option<Advice> {
+    let StackSurvey { stack, observed, .. } = survey;
+    let lease = observed.objects.get(&StackLock::key(&stack.namespace, &stack.name));
+    if let Some(lock) = lease.and_then(StackLock::from_lease) {
+        return match is_holder_alive(&lock, now) {
+            true => outage_during(&lock, survey, invocation),
+            false => Some(after_dead_holder(&lock, invocation)),
+        };
+    }
+    let for_problem = next_for_problem(survey, plan, invocation, now);
+    let for_problem = for_problem.or_else(|| tolerance::promise::next(survey, plan, invocation));
+    for_problem.or_else(|| backups::next(survey, invocation))
+}
+
+/// Returns the next command for the most serious problem with a member or a database, while no command holds the lock.
+fn next_for_problem(
+    survey: &StackSurvey,
+    plan: Option<&Plan>,
+    invocation: &Invocation,
+    now: &str,
+) -> Option<Advice> {
+    let advice =
+        |why: String, template: &str| Some(Advice { why, command: invocation.command(template) });
+    if let Some(address) = health::partly_stopped(survey) {
+        let why = invocation.expand_commands(&format!(
+            "{address} is partly stopped. To finish the stop, run `tsinfra stop STACK {address}`. To start the cluster, run:"
+        ));
+        return advice(why, &format!("start STACK {address}"));
+    }
+    let problem = problems::first(survey, now);
+    // An expired certificate explains an outage, and an expiring one matters more than a member that is starting.
+    let is_minor =
+        problem.as_ref().is_none_or(|it| it.is_transient) || !survey.observed.expired.is_empty();
+    if let Some(advice) = certificates::next(survey, invocation, now).filter(|_| is_minor) {
+        return Some(advice);
+    }
+    if let Some(plan) = plan.filter(|_| problem.as_ref().is_none_or(|it| it.is_explained_by_plan)) {
+        let mut deleted = plan.drift.iter().filter(|drift| drift.kind == DriftKind::Deleted);
+        if let Some(deleted) = deleted.find(|drift| plan.changes.contains_key(&drift.object)) {
+            let why = format!("{} was deleted outside tsinfra.", deleted.object);
+            return advice(why, command_for_plan(plan));
+        }
+    }
+    let Some(problem) = problem else {
+        let moves = plan.filter(|_| !survey.desired.pods_to_move.is_empty());
+        let why = "Members share a node or a zone, although the stack sets `spread`.";
+        return replication::next(survey, invocation)
+            .or_else(|| advice(why.to_owned(), command_for_plan(moves?)));
+    };
+    let HealthProblem { member, why, is_transient, is_explained_by_plan } = &problem;
+    let Some(plan) = plan.filter(|_| !is_explained_by_plan) else {
+        return advice(format!("{why}."), "plan STACK");
+    };
+    let remedy = member.as_ref().and_then(|it| Some((it, plan.remedies.get(&it.name)?)));
+    let command = remedy.and_then(|(member, remedy)| remedy.fix.command(&member.name));
+    // The member appears to be starting, but will never recover without intervention.
+    let refused = remedy.and_then(|(_, remedy)| remedy.refused.as_ref()).filter(|_| *is_transient);
+    if let Some((refused, template)) = refused.zip(command.as_ref()) {
+        return advice(format!("{refused}."), template);
+    }
+    // No step waits for a missing member, so it will not recover, whatever its pod's status.
+    let is_missing = member.as_ref().is_some_and(|it| plan.missing.contains(&it.name));
+    let is_transient = *is_transient && !is_missing;
+    if let Some(template) = command.filter(|_| !is_transient) {
+        return advice(format!("{why}.{IF_NO_RECOVERY}"), &template);
+    }
+    if let Some(MemberFix::ResolveNote(note)) = remedy.map(|(_, it)| &it.fix).filter(|_| is_missing)
+    {
+        return advice(format!("{why}. {}", invocation.expand_commands(note)), "plan STACK");
+    }
+    if let Some(refusal) = plan.refusals.first() {
+        let refused = format!("{}: {}", refusal.address, refusal.reason);
+        let why =
+            invocation.expand_commands(&format!("{why}. An apply would be refused for {refused}."));
+        return advice(why, "plan STACK");
+    }
+    if is_transient {
+        return None;
+    }
+    let is_write = |action: &Action| !matches!(action, Action::Await | Action::Identify { .. });
+    if plan.steps.values().any(|step| is_write(&step.action)) {
+        return advice(format!("{why}."), command_for_plan(plan));
+    }
+    Some(Advice {
+        command: diagnostic_command(survey, invocation, &problem),
+        why: format!("{why}."),
+    })
+}
+
+/// Reports a database outage while an apply holds the lock. An apply can wait a long time, but monitoring must alert at once.
+fn outage_during(
+    lock: &StackLock,
+    survey: &StackSurvey,
+    invocation: &Invocation,
+) -> Option<Advice> {
+    let clusters = survey.desired.clusters.iter().filter(|_| lock.purpose == "apply");
+    let mut known = clusters.filter(|(name, _)| survey.observed.stored_cluster_id(name).is_some());
+    let why = known.find_map(|(name, cluster)| health::outage(survey, name, cluster))?;
+    let why = format!(
+        "{why}. An apply by {} is in progress. Check the output of that apply, then check the status again.",
+        lock.holder
+    );
+    Some(Advice { why, command: invocation.command("status STACK") })
+}
+
+/// Returns the command to suggest for a plan: normally `apply`. Suggests `plan` if the plan is refused, or if it creates a
+/// StatefulSet, whose members may have been destroyed on purpose.
+fn command_for_plan(plan: &Plan) -> &'static str {
+    let creates = |action: &Action| matches!(action, Action::Create { object, .. } if object.kind == Kind::StatefulSet);
+    match plan.refusals.is_empty() && !plan.steps.values().any(|step| creates(&step.action)) {
+        true => "apply STACK",
+        false => "plan STACK",
+    }
+}
+
+/// The clock skew that is tolerated before a lock holder is considered dead, in seconds.
+const MAX_CLOCK_SKEW_SECONDS: i64 = 300;
+
+/// True if the lock's holder has renewed the lock recently. Clocks differ between hosts, so an unclear case counts as alive.
+fn is_holder_alive(lock: &StackLock, now: &str) -> bool {
+    let at = |time: &str| time.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_second);
+    let age = at(now).zip(at(&lock.renewed)).map(|(now, renewed)| now.saturating_sub(renewed));
+    let lease_seconds =
+        i64::try_from((LEASE_DURATION + REQUEST_TIMEOUT).as_secs()).unwrap_or(i64::MAX);
+    age.is_none_or(|age| age < lease_seconds.saturating_add(MAX_CLOCK_SKEW_SECONDS))
+}
+
+/// Suggests the next command after the process that held the stack lock died. Only `apply` is suggested again. For any other
+/// command the advice is `plan`, because the lock does not record which part of the stack was targeted.
+fn after_dead_holder(lock: &StackLock, invocation: &Invocation) -> Advice {
+    // The Lease's content is untrusted and must not be printed verbatim.
+    let (command, next) = match lock.purpose.as_str() {
+        "apply" => ("an apply", "apply STACK"),
+        "destroy" => ("a destroy", "plan STACK --destroy"),
+        _ => ("another command", "plan STACK"),
+    };
+    let StackLock { holder, renewed, .. } = lock;
+    let why = format!("{holder} started {command}, but has not renewed its lock since {renewed}.");
+    Advice { why, command: invocation.command(next) }
+}
+
+/// Returns the command that shows why a member is not running, for problems that no apply fixes.
+fn diagnostic_command(
+    survey: &StackSurvey,
+    invocation: &Invocation,
+    problem: &HealthProblem,
+) -> String {
+    let target = connection(&survey.stack);
+    match &problem.member {
+        Some(pod) if target != Connection::Sandbox => {
+            let what = match survey.observed.objects.get(pod).is_some_and(pods::is_crashing) {
+                true => format!("logs {} --previous", pod.name),
+                false => format!("describe pod {}", pod.name),
+            };
+            kubectl(&target, &survey.stack.namespace, &what)
+        }
+        // An apply would only time out. The sandbox has no logs, and its members crash because of injected failures.
+        Some(pod) if survey.observed.objects.get(pod).is_some_and(pods::is_crashing) => {
+            format!("tsinfra sandbox recover {}", pod.name)
+        }
+        // An apply waits for the missing member and reports the cause.
+        _ => invocation.command("apply STACK"),
+    }
+}
+
+/// Returns the risks that `status` reports although no command fixes them.
+pub fn warnings(stack: &Stack, observed: &Observed) -> Vec<String> {
+    let service = |name: &String| ObjectKey::namespaced(Kind::Service, &stack.namespace, name);
+    let mut exposed = stack.clone();
+    exposed.clusters.retain(|name, _| observed.objects.contains_key(&service(name)));
+    login::exposed_default_passwords(&exposed).collect()
+}

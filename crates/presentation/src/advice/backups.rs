@@ -1,0 +1,42 @@
+//! The findings of `status` about backups that are too old and restores that are incomplete.
+
+use tsinfra_model::backup::cache;
+use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::wording::{approximate_duration, seconds};
+use tsinfra_planning::survey::StackSurvey;
+
+use super::Advice;
+
+pub(super) fn next(
+    StackSurvey { stack, observed, .. }: &StackSurvey,
+    invocation: &Invocation,
+) -> Option<Advice> {
+    let mut states = observed.inventory.iter().flat_map(|it| &it.clusters);
+    if let Some((name, _)) =
+        states.find(|(name, it)| it.restoring.contains("") && stack.clusters.contains_key(*name))
+    {
+        let why = format!(
+            "The restore of {} is not complete, so the cluster admits no clients.",
+            stack.cluster_address(name)
+        );
+        return Some(Advice { why, command: invocation.command("apply STACK") });
+    }
+    let running = stack.backups.values().filter(|it| observed.topology(&it.cluster).is_some());
+    running.into_iter().find_map(|backup| {
+        let (limit, address) = (backup.max_age_seconds?, backup.address());
+        let newest = cache::read_current(stack, observed, backup).pop();
+        let why = match newest.map(|it| observed.time.saturating_sub(it.time).max(0).unsigned_abs())
+        {
+            None => {
+                format!("{address} has no backup of {}.", stack.cluster_address(&backup.cluster))
+            }
+            Some(age) if age > limit => format!(
+                "The age of the newest backup in {address} is {}, and `max_age` is {}.",
+                approximate_duration(age),
+                seconds(limit)
+            ),
+            Some(_) => return None,
+        };
+        Some(Advice { why, command: invocation.command(&format!("backup STACK {}", backup.name)) })
+    })
+}

@@ -1,0 +1,119 @@
+//! Detects faults that resemble a normal start: outages, stalled pods and replicas that stay out of sync.
+
+use db_engine::engine::Topology;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::observed::shutdown::Shutdown;
+use tsinfra_model::observed::{DatabaseView, LiveObject, Member};
+use tsinfra_model::stack::addresses::ResourceAddress;
+use tsinfra_model::wording::summarize_names;
+use tsinfra_planning::desired::DesiredCluster;
+use tsinfra_planning::survey::StackSurvey;
+
+/// How long a pod may take to become Ready before `status` reports it, in seconds. Measured starts took less than a minute,
+/// unless the database had a long log to replay.
+const START_SECONDS: i64 = 300;
+
+/// How long replicas may be out of sync after a pod became Ready, in seconds. TDengine took up to 49 s.
+const CATCH_UP_SECONDS: i64 = 120;
+
+/// The age in seconds below which a leader counts as newly elected. A TDengine election timeout is at most 6 s.
+const ELECTION_SECONDS: i64 = 10;
+
+/// Describes why a cluster that has a StatefulSet serves no clients, as a sentence without its full stop.
+pub(super) fn outage(survey: &StackSurvey, name: &str, cluster: &DesiredCluster) -> Option<String> {
+    let cluster_address = survey.stack.cluster_address(name);
+    let exists =
+        cluster.pools.iter().any(|pool| survey.observed.objects.contains_key(&pool.stateful_set));
+    match survey.observed.databases.get(name).filter(|_| !is_stopped(survey, name))? {
+        DatabaseView::Unreachable { why } => {
+            Some(format!("The database of {cluster_address} does not respond: {why}"))
+        }
+        DatabaseView::Absent if exists => Some(format!(
+            "The database of {cluster_address} is down: no member that serves clients is ready"
+        )),
+        DatabaseView::Absent | DatabaseView::Available(_) => None,
+    }
+}
+
+/// True if a cluster is down on purpose, so that its missing members are not a problem.
+pub(super) fn is_stopped(survey: &StackSurvey, name: &str) -> bool {
+    survey.observed.shutdown(&survey.stack.name, name).is_some()
+}
+
+/// Finds a cluster whose stop or start is unfinished.
+pub(super) fn partly_stopped(survey: &StackSurvey) -> Option<ResourceAddress> {
+    let StackSurvey { stack, desired, observed, .. } = survey;
+    let mut names = desired.clusters.keys();
+    let name =
+        names.find(|name| observed.shutdown(&stack.name, name) == Some(Shutdown::Partial))?;
+    Some(stack.cluster_address(name))
+}
+
+/// Describes why an unready pod is stalled rather than starting, although Kubernetes reports no error.
+pub(super) fn stalled_pod(key: &ObjectKey, pod: &LiveObject, now: &str) -> Option<String> {
+    let name = &key.name;
+    if pod.is_terminating() || pod.is_ready() {
+        return None;
+    }
+    if pod.is_crash_looping() {
+        return Some(format!("{name} keeps restarting after an error"));
+    }
+    let unready = readiness_changed(pod)?;
+    if pod.has_lost_readiness() {
+        return Some(format!("{name} is running, but its readiness probe fails"));
+    }
+    let waited = unix_seconds(now)? - unready;
+    (waited > START_SECONDS)
+        .then(|| format!("{name} has not been ready for {} minutes", waited / 60))
+}
+
+/// Describes a problem in a responding database that Kubernetes does not show, as a sentence without its full stop.
+pub(super) fn degraded(
+    survey: &StackSurvey,
+    (name, cluster): (&str, &DesiredCluster),
+    topology: &Topology,
+    now: &str,
+) -> Option<String> {
+    let (observed, cluster_address) = (&survey.observed, survey.stack.cluster_address(name));
+    let members = cluster.pools.iter().flat_map(|pool| {
+        (0..pool.replicas()).map(move |ordinal| observed.member(name, &pool.stateful_set, ordinal))
+    });
+    let members: Vec<_> = members.collect();
+    let mut unlisted = members.iter().filter(|it| it.is_serving() && it.listed.is_none());
+    if let Some(member) = unlisted.find(|it| it.claim_with_member_id().is_some()) {
+        return Some(format!("{} is ready, but the database no longer lists it", member.key.name));
+    }
+    // A move takes a group out of sync for a while.
+    if !topology.busy.is_empty() || !topology.moving.is_empty() {
+        return None;
+    }
+    if !topology.leaderless.is_empty() {
+        let groups: Vec<&str> = topology.leaderless.iter().map(String::as_str).collect();
+        return Some(format!("Writes to {cluster_address} can fail: {}", summarize_names(&groups)));
+    }
+    let changed = members.iter().filter_map(|it| readiness_changed(it.pod?)).max();
+    let is_recent =
+        changed.zip(unix_seconds(now)).is_some_and(|(at, now)| now - at < CATCH_UP_SECONDS);
+    // A pod that is not ready is the better explanation.
+    let is_unexplained = !is_recent && members.iter().all(Member::is_serving);
+    let elected =
+        topology.leader_since.as_deref().and_then(unix_seconds).filter(|_| changed.is_some());
+    let age = elected.zip(unix_seconds(now)).map(|(at, now)| now - at);
+    if is_unexplained && age.is_some_and(|age| age.abs() < ELECTION_SECONDS) {
+        return Some(format!(
+            "{cluster_address} has just elected a leader, although no member restarted. If this repeats, delete the \
+             leader's pod"
+        ));
+    }
+    let unsynced = topology.out_of_sync.first().filter(|_| is_unexplained)?;
+    Some(format!("The replicas of {cluster_address} are not in sync: {unsynced}"))
+}
+
+/// Returns the Unix time at which the pod's `Ready` condition last changed.
+fn readiness_changed(pod: &LiveObject) -> Option<i64> {
+    unix_seconds(pod.condition("Ready")?.get("lastTransitionTime")?.as_str()?)
+}
+
+fn unix_seconds(time: &str) -> Option<i64> {
+    time.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_second)
+}

@@ -1,0 +1,57 @@
+//! The findings of `status` about replication and pending restarts.
+
+use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_planning::desired::{Desired, DesiredCluster};
+pub use tsinfra_planning::planner::facts::databases::replication::Lag;
+use tsinfra_planning::planner::facts::databases::replication::{
+    describe_unrepaired, lag, unrepaired,
+};
+use tsinfra_planning::survey::StackSurvey;
+
+use super::Advice;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicationHealth<'a> {
+    /// The replication lag; `None` if nothing replicates asynchronously.
+    pub lag: Option<Lag>,
+    /// The pods that stopped uncleanly or failed a comparison of replicas, and have not been repaired.
+    pub unclean_stops: Vec<String>,
+    pub pending_restart: Vec<&'a str>,
+}
+
+pub fn health<'a>(
+    desired: &Desired,
+    cluster: &'a DesiredCluster,
+    observed: &'a Observed,
+) -> ReplicationHealth<'a> {
+    let pending = cluster
+        .pools
+        .iter()
+        .flat_map(|pool| desired.pending_restarts(observed, &pool.stateful_set));
+    ReplicationHealth {
+        lag: lag(observed, &cluster.database),
+        unclean_stops: unrepaired(observed, &cluster.database),
+        pending_restart: pending.collect(),
+    }
+}
+
+/// Returns the next command if replication has stalled or a replica may be missing rows.
+pub(super) fn next(survey: &StackSurvey, invocation: &Invocation) -> Option<Advice> {
+    let clusters = survey.desired.clusters.iter();
+    clusters.filter(|(name, _)| !super::health::is_stopped(survey, name)).find_map(
+        |(_, cluster)| {
+            let ReplicationHealth { lag, unclean_stops, .. } =
+                health(&survey.desired, cluster, &survey.observed);
+            if let Some(link) = lag.as_ref().and_then(|lag| lag.stalled.first()) {
+                let why = format!("Replication is stalled: {link}.");
+                return Some(Advice { why, command: invocation.command("apply STACK") });
+            }
+            let names: Vec<&str> = unclean_stops.iter().map(String::as_str).collect();
+            (!names.is_empty()).then(|| Advice {
+                why: describe_unrepaired(&survey.observed, &cluster.database, &names) + ".",
+                command: invocation.command("repair STACK"),
+            })
+        },
+    )
+}

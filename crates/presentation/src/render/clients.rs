@@ -1,0 +1,175 @@
+//! Formats the summary after an apply: each cluster's addresses, and a command that connects to each.
+
+use std::fmt::Write as _;
+
+use db_engine::cluster::ClientProtocol;
+use db_engine::drivers::driver;
+use db_engine::engine::ClientEndpoint;
+use tsinfra_model::k8s::views::ServiceView;
+use tsinfra_model::names;
+use tsinfra_model::observed::{Observed, ReadScope};
+use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::stack::{Cluster, ExposeKind, Stack};
+use tsinfra_planning::desired::{certificates, members, services};
+
+use super::text::{escape_untrusted, wrap};
+
+/// The directory in which the printed commands keep certificates.
+const CERTIFICATES: &str = "certs";
+
+/// A label and its value.
+type Row = (&'static str, String);
+
+/// The protocols of a cluster, each with the port on which a client reaches it.
+type Ports = Vec<(ClientProtocol, u16)>;
+
+/// Returns the Services to read for [`summary`], because Kubernetes assigns their node ports and addresses.
+pub fn scope(stack: &Stack) -> ReadScope {
+    let exposed = stack.clusters.values().filter(|it| it.expose.kind != ExposeKind::ClusterIp);
+    ReadScope {
+        gets: exposed.map(|it| services::client_key(stack, it)).collect(),
+        ..ReadScope::default()
+    }
+}
+
+/// Describes how to connect to each cluster. A Service that `observed` lacks gets the command that shows its ports.
+pub fn summary(stack: &Stack, observed: &Observed, invocation: &Invocation) -> String {
+    let mut text = String::new();
+    for cluster in stack.clusters.values() {
+        let address = stack.cluster_address(&cluster.name);
+        let (name, product) = (address.name(), cluster.engine.product());
+        let _ = writeln!(text, "\nCluster `{name}` ({product} {}):", cluster.version);
+        let ports = members::client_protocols(stack, cluster);
+        let ports: Ports =
+            ports.into_iter().map(|(protocol, port)| (protocol, port.number)).collect();
+        let service = observed.objects.get(&services::client_key(stack, cluster));
+        let access = ClusterAccess { stack, cluster, ports: &ports };
+        let rows = [
+            access.inside(),
+            access.outside(service.map(|it| it.as_service())),
+            access.login(invocation),
+        ];
+        for (label, value) in rows.concat() {
+            let _ = writeln!(text, "  {label:<22} {value}");
+        }
+        let engine = driver(cluster.engine);
+        for advice in ports.iter().filter_map(|(protocol, _)| engine.outside_advice(*protocol)) {
+            let _ = writeln!(text, "{}", wrap(advice, "  ", "  "));
+        }
+    }
+    text
+}
+
+struct ClusterAccess<'a> {
+    stack: &'a Stack,
+    cluster: &'a Cluster,
+    ports: &'a Ports,
+}
+
+impl ClusterAccess<'_> {
+    fn inside(&self) -> Vec<Row> {
+        let Stack { namespace, cluster_domain, .. } = self.stack;
+        let host = names::client_host(&self.cluster.name, namespace, cluster_domain);
+        let mut rows =
+            address_rows("inside Kubernetes", self.ports, |port| format!("{host}:{port}"));
+        rows.extend(self.command(&host, self.ports, true));
+        rows
+    }
+
+    fn outside(&self, service: Option<ServiceView<'_>>) -> Vec<Row> {
+        const LABEL: &str = "outside Kubernetes";
+        let (namespace, name) = (&self.stack.namespace, &self.cluster.name);
+        let look_up = || vec![(LABEL, format!("kubectl -n {namespace} get service {name}"))];
+        let on_nodes = |ports: &Ports, label| {
+            address_rows(label, ports, |port| format!("port {port} on any node"))
+        };
+        match (self.cluster.expose.kind, service) {
+            (ExposeKind::ClusterIp, _) => {
+                let numbers: Vec<String> =
+                    self.ports.iter().map(|(_, port)| port.to_string()).collect();
+                let forward = format!(
+                    "kubectl -n {namespace} port-forward service/{name} {}",
+                    numbers.join(" ")
+                );
+                let command = self.command("127.0.0.1", self.ports, false);
+                std::iter::once(("via port forwarding", forward)).chain(command).collect()
+            }
+            (_, None) => look_up(),
+            (ExposeKind::NodePort(_), Some(service)) => {
+                let ports = self.node_ports(service);
+                let mut rows = on_nodes(&ports, LABEL);
+                rows.extend(self.command("NODE_ADDRESS", &ports, false));
+                rows
+            }
+            (ExposeKind::LoadBalancer, Some(service)) => {
+                let host = service.load_balancer_ip().or(service.load_balancer_host());
+                // The address is printed in a shell command. IPv6 addresses would need different quoting for each client.
+                let is_plain = |it: &&str| {
+                    it.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-'))
+                };
+                let host = host.filter(is_plain);
+                let mut rows = match host {
+                    Some(host) => address_rows(LABEL, self.ports, |port| format!("{host}:{port}")),
+                    None => look_up(),
+                };
+                rows.extend(on_nodes(&self.node_ports(service), ""));
+                rows.extend(self.command(host.unwrap_or("EXTERNAL_IP"), self.ports, false));
+                rows
+            }
+        }
+    }
+
+    fn node_ports(&self, service: ServiceView<'_>) -> Ports {
+        let assigned = |(protocol, port): &(ClientProtocol, u16)| {
+            let entry = service.ports().find(|it| it.port() == Some(i64::from(*port)))?;
+            Some((*protocol, u16::try_from(entry.node_port()?).ok()?))
+        };
+        self.ports.iter().filter_map(assigned).collect()
+    }
+
+    /// Returns the connection command for the first of `ports` that has one.
+    fn command(&self, host: &str, ports: &Ports, is_inside: bool) -> Option<Row> {
+        let engine = driver(self.cluster.engine);
+        let (user, password) = match self.cluster.credentials {
+            Some(_) => ("\"$DB_USER\"", "\"$DB_PASSWORD\""),
+            None => engine.info().default_login,
+        };
+        let certificates =
+            certificates::mount::mounted_key(self.stack, self.cluster).map(|_| CERTIFICATES);
+        let command = ports.iter().find_map(|&(protocol, port)| {
+            let endpoint = ClientEndpoint { host, port, user, password, is_inside, certificates };
+            engine.client_command(protocol, &endpoint)
+        });
+        Some(("  connect with", command?))
+    }
+
+    /// Returns the commands that fetch the credentials and certificates that the connection commands use.
+    fn login(&self, invocation: &Invocation) -> Vec<Row> {
+        let namespace = &self.stack.namespace;
+        let mut rows = Vec::new();
+        if let Some(secret) = &self.cluster.credentials {
+            for (key, variable) in [("user", "DB_USER"), ("password", "DB_PASSWORD")] {
+                let read = format!(
+                    "kubectl -n {namespace} get secret {secret} -o jsonpath='{{.data.{key}}}'"
+                );
+                rows.push((key, format!("{variable}=$({read} | base64 -d)")));
+            }
+        }
+        if certificates::mount::mounted_key(self.stack, self.cluster).is_some() {
+            let address = self.stack.cluster_address(&self.cluster.name);
+            let command = format!("connect STACK {} --certs {CERTIFICATES}", address.name());
+            rows.push(("certificates", escape_untrusted(&invocation.command(&command))));
+            let convert = driver(self.cluster.engine).trust_store_command(CERTIFICATES);
+            rows.extend(convert.map(|command| ("trust store", command)));
+        }
+        rows
+    }
+}
+
+/// Returns one row for each port. Only the first row has the label.
+fn address_rows(label: &'static str, ports: &Ports, address: impl Fn(u16) -> String) -> Vec<Row> {
+    let labels = std::iter::once(label).chain(std::iter::repeat(""));
+    let values =
+        ports.iter().map(|(protocol, port)| format!("{} ({})", address(*port), protocol.as_str()));
+    labels.zip(values).collect()
+}

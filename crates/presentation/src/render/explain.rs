@@ -1,0 +1,108 @@
+//! The output of `explain` for keys, validation error codes, refusal codes and parts of a stack.
+
+use std::fmt::Write as _;
+
+use tsinfra_language::diagnostics::ErrorCode;
+use tsinfra_language::keys::{KeyEntry, Topic};
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::rule::Rule;
+
+use super::keys::shape;
+use super::text::{count, wrap};
+
+/// The tables of refusals and their fixes. The file is a symlink to `docs/refusals.md`.
+const REFUSALS: &str = include_str!("refusals.md");
+
+/// Describes a key with its type, default and example, or a table with its keys. `entries` lists every place where the
+/// key may appear.
+pub fn key(entries: &[&KeyEntry]) -> String {
+    let Some((KeyEntry { path, key }, others)) = entries.split_first() else {
+        return String::new();
+    };
+    let (name, about) = (path.join("."), key.description);
+    let only =
+        key.engine.map_or_else(String::new, |engine| format!(" Only for {}.", engine.title()));
+    let mut text = format!("{name}\n{}\n\n", wrap(&format!("{about}{only}"), "  ", "  "));
+    let required = if key.is_required { ", required" } else { "" };
+    line(&mut text, "type", &format!("{}{required}", shape(key.value_type)));
+    line(&mut text, "default", key.default);
+    if !key.example.is_empty() {
+        line(&mut text, "example", &format!("{} = {}", key.name, key.example));
+    }
+    let keys = key.value_type.keys().unwrap_or_default();
+    let names: Vec<String> = keys.iter().map(|key| format!("`{}`", key.name)).collect();
+    line(&mut text, "keys", &names.join(", "));
+    let others: Vec<String> = others.iter().map(|entry| entry.path.join(".")).collect();
+    line(&mut text, "also in", &others.join(", "));
+    text
+}
+
+fn line(text: &mut String, what: &str, value: &str) {
+    if !value.is_empty() {
+        // Writing to a String cannot fail.
+        let _ = writeln!(text, "{}", wrap(value, &format!("  {what:<9}"), &" ".repeat(11)));
+    }
+}
+
+/// Describes a topic, and names the manual page with the details.
+pub fn topic(Topic { title, description: about, page, .. }: &Topic) -> String {
+    let mut text = format!(
+        "{title}
+{}
+
+",
+        wrap(about, "  ", "  ")
+    );
+    line(&mut text, "manual", &format!("docs/{page}"));
+    text
+}
+
+pub fn code(code: ErrorCode) -> String {
+    format!("{code} (validation error code)\n{}\n", wrap(code.description(), "  ", "  "))
+}
+
+pub fn rule(rule: Rule) -> String {
+    let mut text = format!("{rule} (refusal code)\n{}\n", wrap(rule.about(), "  ", "  "));
+    for [cause, fix] in cases(rule) {
+        text.push('\n');
+        line(&mut text, "cause", &cause);
+        line(&mut text, "fix", &fix);
+    }
+    text
+}
+
+/// Returns the cause and the fix from each row of the [`REFUSALS`] tables that has the refusal code of `rule`.
+fn cases(rule: Rule) -> Vec<[String; 2]> {
+    let word = format!("`{rule}`");
+    let row = |line: &str| {
+        let cells: Vec<&str> = line.strip_prefix("| ")?.strip_suffix(" |")?.split(" | ").collect();
+        let [words, refused, fix_text] = cells[..] else { return None };
+        words.contains(&word).then(|| [without_links(refused), without_links(fix_text)])
+    };
+    REFUSALS.lines().filter_map(row).collect()
+}
+
+/// Replaces each Markdown link with its text. The text may contain balanced brackets.
+pub fn without_links(text: &str) -> String {
+    let Some((before, rest)) = text.split_once("](") else { return text.to_owned() };
+    let mut depth = 0;
+    let start = before.rfind(|character| {
+        depth += i32::from(character == ']') - i32::from(character == '[');
+        depth < 0
+    });
+    match start.zip(rest.split_once(')')) {
+        Some((start, (_, after))) => {
+            [&before[..start], &before[start + 1..], &without_links(after)].concat()
+        }
+        None => text.to_owned(),
+    }
+}
+
+/// Lists the objects of a cluster, pool or tier, each with its summary.
+pub fn object_list(address: &str, objects: &[(&ObjectKey, &str)]) -> String {
+    let mut text = format!("{address}: {}\n\n", count(objects.len(), "Kubernetes object"));
+    for (key, summary) in objects {
+        let _ = writeln!(text, "{}", wrap(&format!("{key}: {summary}"), "  ", "      "));
+    }
+    text
+}

@@ -1,0 +1,174 @@
+//! Draws the steps of a plan as an SVG graph, with each box below its dependencies.
+
+use std::borrow::Cow;
+
+use maud::{Markup, html};
+use textwrap::core::display_width;
+use tsinfra_model::plan::Plan;
+
+use super::boxes::{EntryGraph, StepBox};
+use super::layers::{GraphLayout, WIDTH, arrange};
+use super::steps::css_class;
+use super::words::plural;
+use crate::render::sections::steps::StepEntry;
+use crate::render::text::escape_untrusted;
+
+/// The page width in pixels. If the graph is wider, more steps share a box.
+const PAGE_WIDTH: f64 = 1_120.0;
+
+/// The maximum height in pixels of a graph that starts expanded. A taller graph would push the step list out of view.
+const OPEN_MAX: f64 = 1_400.0;
+
+/// The CSS class and the meaning of each box colour.
+const LEGEND: [(&str, &str); 4] = [
+    ("comes", "creates"),
+    ("changes", "changes or restarts"),
+    ("goes", "deletes"),
+    ("waits", "waits"),
+];
+
+/// The maximum number of steps listed in a box. Further steps appear as "and N more".
+const MAX_STEPS_PER_BOX: usize = 4;
+
+/// The text limits of a box: characters per line, and lines per step.
+const TEXT: (usize, usize) = (30, 3);
+
+/// The width of a digit in pixels.
+const DIGIT: usize = 7;
+
+/// The line height and the margin around the text, in pixels.
+const LINE: f64 = 16.0;
+const MARGIN: f64 = 7.0;
+
+/// The number and the text lines of each step in a box.
+type BoxTexts = Vec<(String, Vec<String>)>;
+
+/// The boxes with their text and layout.
+struct GraphDrawing {
+    boxes: Vec<StepBox>,
+    texts: Vec<BoxTexts>,
+    heights: Vec<f64>,
+    layout: GraphLayout,
+}
+
+/// Renders the graph, or a notice if it is too large.
+pub(super) fn figure(plan: &Plan, entries: &[StepEntry<'_>]) -> Markup {
+    if entries.len() < 2 {
+        return html! {};
+    }
+    let entry_graph = EntryGraph::new(plan, entries);
+    let draw = |boxes: Option<Vec<StepBox>>| drawn(plan, entries, boxes?);
+    let exact = entry_graph.as_ref().and_then(|it| draw(it.group_exact()));
+    let fits = exact.as_ref().is_some_and(|it| it.layout.size.0 <= PAGE_WIDTH);
+    let similar = entry_graph.as_ref().filter(|_| !fits).and_then(|it| draw(it.group_similar()));
+    let is_exact = similar.is_none();
+    let Some(drawn) = similar.or(exact) else {
+        return html! {
+            p {
+                "The graph of " (plural(plan.steps.len(), "step")) " is too large to draw. The list shows each step's dependencies, and " code { "tsinfra graph" } " exports the graph for Graphviz."
+            }
+        };
+    };
+    html! {
+        details open[drawn.layout.size.1 <= OPEN_MAX] {
+            summary { "Step graph" }
+            div.graph tabindex="0" role="region" aria-label="Step graph; the list below contains the same information" {
+                (drawing(plan, entries, &drawn))
+            }
+            p.legend {
+                @if is_exact {
+                    "Each step starts as soon as all steps that point to it have finished. "
+                } @else {
+                    "Similar steps share a box. See the list for each step's exact dependencies. "
+                }
+                @for (class, word) in LEGEND { span.number.(class) { (word) } " " }
+            }
+        }
+    }
+}
+
+/// Lays out the boxes, or returns `None` if there are too many edges.
+fn drawn(plan: &Plan, entries: &[StepEntry<'_>], boxes: Vec<StepBox>) -> Option<GraphDrawing> {
+    let texts = |it: &StepBox| -> BoxTexts {
+        it.entries.iter().take(MAX_STEPS_PER_BOX).map(|it| text(plan, &entries[*it])).collect()
+    };
+    let texts: Vec<BoxTexts> = boxes.iter().map(texts).collect();
+    let height = |(texts, it): (&BoxTexts, &StepBox)| {
+        let lines: usize = texts.iter().map(|(_, lines)| lines.len()).sum();
+        let lines = lines + usize::from(it.entries.len() > MAX_STEPS_PER_BOX);
+        f64::from(u32::try_from(lines).unwrap_or(u32::MAX)).mul_add(LINE, 2.0 * MARGIN)
+    };
+    let heights: Vec<f64> = texts.iter().zip(&boxes).map(height).collect();
+    let after: Vec<&[usize]> = boxes.iter().map(|it| it.after.as_slice()).collect();
+    let layout = arrange(&heights, &after, PAGE_WIDTH)?;
+    Some(GraphDrawing { boxes, texts, heights, layout })
+}
+
+fn drawing(plan: &Plan, entries: &[StepEntry<'_>], drawn: &GraphDrawing) -> Markup {
+    let (width, height) = (format_pixels(drawn.layout.size.0), format_pixels(drawn.layout.size.1));
+    html! {
+        svg width=(width) height=(height) viewBox={ "0 0 " (width) " " (height) } aria-hidden="true" {
+            marker #arrow viewBox="0 0 8 8" refX="7" refY="4" markerWidth="8" markerHeight="8"
+                markerUnits="userSpaceOnUse" orient="auto" { path d="M0 0L8 4L0 8z" {} }
+            @for (from, to, path) in &drawn.layout.lines {
+                path.line data-ends={ (from) " " (to) } d=(path) marker-end="url(#arrow)" {}
+            }
+            @for (at, one) in drawn.boxes.iter().enumerate() {
+                @let (left, top) = drawn.layout.corners[at];
+                g.box.(css_class(&plan.steps[entries[one.entries[0]].steps[0]])) data-box=(at)
+                    transform={ "translate(" (format_pixels(left)) " " (format_pixels(top)) ")" } {
+                    rect width=(format_pixels(WIDTH)) height=(format_pixels(drawn.heights[at])) rx="5" {}
+                    (lines(one, &drawn.texts[at], entries))
+                }
+            }
+        }
+    }
+}
+
+/// Renders the text of a box. Each step links to its entry in the list.
+fn lines(one: &StepBox, texts: &BoxTexts, entries: &[StepEntry<'_>]) -> Markup {
+    let longest = texts.iter().map(|(number, _)| number.len()).max().unwrap_or(0);
+    let room = longest.max(4) * DIGIT + 4;
+    let mut line = 0_u32;
+    let mut next = || {
+        line += 1;
+        format_pixels(f64::from(line).mul_add(LINE, MARGIN - 4.0))
+    };
+    html! {
+        @for (entry, (number, lines)) in one.entries.iter().zip(texts) {
+            a href={ "#step-" (entries[*entry].first) } tabindex="-1" {
+                @for (at, text) in lines.iter().enumerate() {
+                    @let y = next();
+                    @if at == 0 { text.count x=(room) y=(y) { (number) } }
+                    text x=(room + 6) y=(y) { (text) }
+                }
+            }
+        }
+        @if one.entries.len() > MAX_STEPS_PER_BOX { text x=(room + 6) y=(next()) { "and " (one.entries.len() - MAX_STEPS_PER_BOX) " more" } }
+    }
+}
+
+/// Returns a step's number and its title in a few short lines, without the namespace, which all steps share.
+fn text(plan: &Plan, entry: &StepEntry<'_>) -> (String, Vec<String>) {
+    let title = entry.title.replace(&format!("/{}/", plan.namespace), " ").replace('`', "");
+    // Escaping lengthens the text, so it must precede wrapping.
+    let title = escape_untrusted(&title.chars().take(TEXT.0 * TEXT.1).collect::<String>());
+    let options =
+        textwrap::Options::new(TEXT.0).word_splitter(textwrap::WordSplitter::NoHyphenation);
+    let mut lines: Vec<String> =
+        textwrap::wrap(&title, options).into_iter().map(Cow::into_owned).collect();
+    if lines.len() > TEXT.1 {
+        lines.truncate(TEXT.1);
+        if let Some(last) = lines.last_mut() {
+            while display_width(last) + 3 > TEXT.0 {
+                last.pop();
+            }
+            last.push_str("...");
+        }
+    }
+    (entry.number(), lines)
+}
+
+fn format_pixels(pixels: f64) -> String {
+    format!("{pixels:.0}")
+}

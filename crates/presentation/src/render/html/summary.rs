@@ -1,0 +1,124 @@
+//! The header and the impact summary of the HTML page.
+
+use maud::{Markup, html};
+use tsinfra_model::plan::{Plan, PlanPurpose};
+use tsinfra_model::wording::{capitalized, format_thousands};
+
+use super::words::{name, prose};
+use crate::render::paint::Paint;
+use crate::render::plan::{deleted_amount, heading, moved_amount, no_changes, refusals_heading};
+use crate::render::sections::impact;
+use crate::render::text::unwrap_lines;
+
+pub(super) fn title(plan: &Plan) -> String {
+    let stack = name(&plan.stack);
+    match plan.purpose {
+        PlanPurpose::Apply => format!("Plan for stack {stack}"),
+        PlanPurpose::Destroy => format!("Plan to destroy stack {stack}"),
+        PlanPurpose::Refresh => format!("Drift in stack {stack}"),
+        PlanPurpose::Adopt => format!("Plan to adopt objects into stack {stack}"),
+        PlanPurpose::Forget => format!("Plan to stop managing objects in stack {stack}"),
+    }
+}
+
+pub(super) fn header(plan: &Plan) -> Markup {
+    html! {
+        header {
+            h1 { (title(plan)) }
+            (verdict(plan))
+            @if !plan.steps.is_empty() { (totals(plan)) }
+        }
+    }
+}
+
+/// Renders whether the plan can be applied, and its main risks.
+fn verdict(plan: &Plan) -> Markup {
+    let sum = plan.summary();
+    let is_idle = plan.is_empty() && plan.state_updates.is_empty();
+    let deletes = (sum.volumes_deleted > 0 || sum.deletes_unknown_amount)
+        .then(|| format!("data loss: this plan permanently deletes {}", deleted_amount(&sum)));
+    let risks: Vec<String> =
+        [impact::disruption(&plan.impact()), deletes].into_iter().flatten().collect();
+    html! {
+        @if !plan.refusals.is_empty() {
+            p.verdict.refused { strong { (refusals_heading(plan)) "." } }
+        } @else if is_idle {
+            p.verdict.idle { (prose(&unwrap_lines(&no_changes(plan, Paint::default())))) }
+        } @else if !risks.is_empty() {
+            p.verdict.deletes {
+                strong { "Ready to apply." @for risk in &risks { " " (capitalized(risk)) "." } }
+                " Nothing has been changed yet."
+            }
+        } @else {
+            p.verdict.due { strong { "Ready to apply." } " Nothing has been changed yet." }
+        }
+        @if !plan.refusals.is_empty() {
+            p { (prose(&heading(plan))) "." }
+        } @else if !is_idle {
+            @let what = match plan.purpose {
+                PlanPurpose::Refresh => format!("Plan to update only the state of stack `{}`", plan.stack),
+                _ => heading(plan),
+            };
+            p { (prose(&what)) ". Command: " code.command { (name(&plan.command())) } }
+        }
+    }
+}
+
+/// Renders the totals, most important first.
+fn totals(plan: &Plan) -> Markup {
+    let sum = plan.summary();
+    let number = |it: usize| format_thousands(u64::try_from(it).unwrap_or(u64::MAX));
+    let always = matches!(plan.purpose, PlanPurpose::Apply | PlanPurpose::Destroy);
+    let objects = [
+        (sum.add, "to add", always, "comes"),
+        (sum.change, "to change", always, "changes"),
+        (sum.replace, "to re-create", false, "changes"),
+        (sum.destroy, "to destroy", always, "goes"),
+        (sum.adopt, "to adopt", false, "comes"),
+        (sum.forget, "to stop managing", false, "changes"),
+    ];
+    let objects = objects.into_iter().filter(|(count, _, always, _)| *always || *count > 0);
+    let data = [
+        (
+            moved_amount(&sum),
+            "of data to move",
+            sum.bytes_moved > 0 || sum.moves_unknown_amount,
+            "changes",
+        ),
+        (
+            deleted_amount(&sum),
+            "of data to delete",
+            sum.volumes_deleted > 0 || sum.deletes_unknown_amount,
+            "goes",
+        ),
+    ];
+    html! {
+        dl.figures {
+            @for (count, what, _, class) in objects {
+                div class=[(count > 0).then_some(class)] { dt { (what) } dd { (number(count)) } }
+            }
+            div { dt { @if sum.steps == 1 { "step" } @else { "steps" } } dd { (number(sum.steps)) } }
+            @for (amount, what, is_some, class) in data {
+                div class=[is_some.then_some(class)] { dt { (what) } dd { (capitalized(&amount)) } }
+            }
+        }
+    }
+}
+
+/// Renders the impact summary, or nothing for a plan without steps.
+pub(super) fn impact(plan: &Plan) -> Markup {
+    html! {
+        @if !plan.steps.is_empty() {
+            section aria-labelledby="impact" {
+                h2 #impact { "Impact" }
+                table {
+                    tbody {
+                        @for (label, value) in impact::rows(plan, &plan.impact()) {
+                            tr { th scope="row" { (label) } td { (prose(&value)) } }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,316 @@
+//! The versioned JSON output for plans and events. It uses the field names of Terraform's plan JSON and
+//! machine-readable UI where the meaning is the same.
+
+use serde_json::{Value, json};
+use tsinfra_execution::apply::ApplyOutcome;
+use tsinfra_execution::apply::event::{
+    StepEvent, {self},
+};
+use tsinfra_execution::apply::progress_counts::ProgressCount;
+use tsinfra_model::backup::task::BackupResult;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::lock::StackLock;
+use tsinfra_model::plan::drift::{Drift, DriftKind};
+use tsinfra_model::plan::effect::StepEffect;
+use tsinfra_model::plan::step::{Action, Risk, Step, StepId};
+use tsinfra_model::plan::{Change, ChangeOperation, FieldChange, Plan};
+use tsinfra_model::stack::ResourceMove;
+
+use super::paint::Paint;
+use super::sections::steps;
+use super::{events, outcome};
+
+/// The version of the JSON output. A minor version only adds fields, and a major version may change them.
+pub const FORMAT_VERSION: &str = "1.15";
+
+/// Converts a plan to JSON. Values that look like secrets are redacted.
+pub fn plan(plan: &Plan) -> Value {
+    let order = plan.order().unwrap_or_default();
+    let sum = plan.summary();
+    json!({
+        "format_version": FORMAT_VERSION,
+        "tsinfra_version": plan.basis.tsinfra,
+        "stack": plan.stack,
+        "namespace": plan.namespace,
+        "target": plan.basis.target,
+        "purpose": plan.purpose,
+        "resource_drift": plan.drift.iter().map(drift).collect::<Vec<Value>>(),
+        "moved": plan.moved.iter().map(moved).collect::<Vec<Value>>(),
+        "resource_changes": plan.changes.iter().map(change).collect::<Vec<Value>>(),
+        "steps": order.iter().map(|id| step(id, &plan.steps[*id])).collect::<Vec<Value>>(),
+        "blocked": plan.refusals,
+        "conflicts": plan.conflicts,
+        "regions": plan.impacts,
+        "notes": plan.notes,
+        "not_running": plan.missing,
+        "summary": sum,
+        "impact": impact(plan),
+        "selection": plan.selection,
+        "record_changes": plan.state_updates,
+        "applyable": plan.refusals.is_empty() && plan.has_work(),
+        "complete": plan.refusals.is_empty() && plan.selection.is_none(),
+        "errored": false,
+    })
+}
+
+/// Converts a plan's impact to JSON, and adds the bytes that the plan moves and deletes.
+fn impact(plan: &Plan) -> Value {
+    let (mut impact, sum) = (json!(plan.impact()), plan.summary());
+    impact["bytes_moved"] = json!(sum.bytes_moved);
+    impact["moves_more"] = json!(sum.moves_unknown_amount);
+    impact["bytes_deleted"] = json!(sum.bytes_deleted);
+    impact["deletes_more"] = json!(sum.deletes_unknown_amount);
+    impact
+}
+
+fn moved(moved: &ResourceMove) -> Value {
+    json!({ "previous_address": moved.from, "address": moved.to })
+}
+
+fn actions(operation: ChangeOperation) -> &'static [&'static str] {
+    match operation {
+        ChangeOperation::Create => &["create"],
+        ChangeOperation::Update => &["update"],
+        ChangeOperation::Delete => &["delete"],
+        ChangeOperation::Replace | ChangeOperation::Recycle => &["delete", "create"],
+        ChangeOperation::Keep | ChangeOperation::Forget => &["forget"],
+        ChangeOperation::Adopt => &["adopt"],
+    }
+}
+
+/// Represents drift as Terraform does: as a change from the applied value to the live value.
+fn drift(drift: &Drift) -> Value {
+    let actions: &[&str] = match drift.kind {
+        DriftKind::Changed => &["update"],
+        DriftKind::Deleted => &["delete"],
+        DriftKind::Replaced => &["delete", "create"],
+    };
+    let key = &drift.object;
+    json!({
+        "address": key,
+        "type": key.kind.as_str(),
+        "namespace": key.namespace,
+        "name": key.name,
+        "change": { "actions": actions, "fields": fields(&drift.fields) },
+    })
+}
+
+fn fields(fields: &[FieldChange]) -> Vec<Value> {
+    let one = |field: &FieldChange| {
+        json!({
+            "path": field.path,
+            "before": field.before,
+            "after": field.after,
+            "drifted_by": field.drifted_by,
+        })
+    };
+    fields.iter().map(one).collect()
+}
+
+fn change((key, change): (&ObjectKey, &Change)) -> Value {
+    json!({
+        "address": key,
+        "type": key.kind.as_str(),
+        "namespace": key.namespace,
+        "name": key.name,
+        "summary": change.summary,
+        "change": { "actions": actions(change.operation), "fields": fields(&change.fields) },
+        "action_reason": change.reason,
+    })
+}
+
+fn step(id: &StepId, step: &Step) -> Value {
+    json!({
+        "id": id,
+        "title": step.title,
+        "op": match step.action {
+            Action::Create { .. } => "create",
+            Action::Update { .. } | Action::SetReclaim { .. } | Action::Reserve { .. } => "update",
+            Action::Delete { .. } | Action::DeleteEmptySet { .. } => "delete",
+            Action::Hold { .. } => "hold",
+            Action::Relabel { .. } => "relabel",
+            Action::TakeOver { .. } => "take_over",
+            Action::ForceDeletePod { .. } => "abandon",
+            Action::Restart { .. } => "restart",
+            Action::Purge { .. } => "purge",
+            Action::Execute { .. } => "say",
+            Action::ResumeJob { .. } => "start",
+            Action::DeleteCompletedJob { .. } => "retire",
+            Action::Expand { .. } => "expand",
+            Action::Orphan { .. } => "orphan",
+            Action::Scale { .. } => "scale",
+            Action::Identify { .. } => "identify",
+            Action::Backup(_) => "backup",
+            Action::Await => "wait",
+        },
+        "address": step.action.object(),
+        "needs": step.after,
+        "because": step.because,
+        "waits": step.until.waits().then(|| json!({
+            "predicate": steps::until(&step.until),
+            "timeout_s": step.timeout_seconds,
+        })),
+        "data_effect": match step.risk {
+            Risk::None if step.has_effect(StepEffect::RestartsMember) => "restarts",
+            Risk::None => "none",
+            Risk::Moves => "moves",
+            Risk::Restarts | Risk::Stops => "restarts",
+            Risk::Deletes => "deletes",
+            Risk::Exposes => "exposes",
+        },
+        "effects": step.effects(),
+        "bytes_deleted": step.bytes,
+    })
+}
+
+/// Returns the first message of a stream, with the tsinfra version and the format version.
+pub fn version() -> Value {
+    json!({
+        "@level": "info",
+        "@message": format!("tsinfra {}", env!("CARGO_PKG_VERSION")),
+        "@module": "tsinfra",
+        "type": "version",
+        "tsinfra": env!("CARGO_PKG_VERSION"),
+        "ui": FORMAT_VERSION,
+    })
+}
+
+pub fn planned(created_plan: &Plan) -> Value {
+    line("info", "change_summary", "plan created", json!({ "plan": plan(created_plan) }))
+}
+
+pub fn event(plan: &Plan, event: &StepEvent) -> Value {
+    let message = events::line_within(plan, event, Paint::default(), usize::MAX);
+    let (level, kind, more) = match &event.kind {
+        event::StepEventKind::Started => ("info", "apply_start", json!({})),
+        event::StepEventKind::Waiting { done, total: of, counts, why } => {
+            let count =
+                |it: &ProgressCount| json!({ "what": it.label, "done": it.done, "of": it.total });
+            let counts: Vec<Value> = counts.iter().map(count).collect();
+            let more = json!({ "done": done, "of": of, "counts": counts, "why": why });
+            ("info", "apply_progress", more)
+        }
+        event::StepEventKind::Warning { why } => ("warn", "apply_warning", json!({ "why": why })),
+        event::StepEventKind::Done { took } => {
+            ("info", "apply_complete", json!({ "elapsed_seconds": took.as_secs_f64() }))
+        }
+        event::StepEventKind::Failed { label: how, why } => {
+            ("error", "apply_errored", json!({ "how": how, "why": why }))
+        }
+    };
+    let address = plan.steps.get(&event.step).and_then(|step| step.action.object());
+    let hook =
+        json!({ "id": event.step, "address": address, "at_seconds": event.at.as_secs_f64() });
+    line(level, kind, &message, json!({ "hook": hook, "detail": more }))
+}
+
+pub fn lock_wait(held: &StackLock) -> Value {
+    let message = format!("locked by {}", held.holder);
+    line("info", "lock_wait", &message, json!({ "lock": lock(held) }))
+}
+
+pub fn lock_taken_over(dead: &StackLock) -> Value {
+    let message = format!("lock taken over from {}", dead.holder);
+    line("warn", "lock_taken_over", &message, json!({ "lock": lock(dead) }))
+}
+
+pub fn lock(lock: &StackLock) -> Value {
+    let StackLock {
+        holder,
+        purpose,
+        acquired,
+        renewed,
+        epoch,
+        in_progress: begun,
+        more_in_progress: more_begun,
+    } = lock;
+    json!({
+        "holder": holder, "purpose": purpose, "acquired": acquired, "renewed": renewed,
+        "epoch": epoch, "begun": begun, "more_begun": more_begun,
+    })
+}
+
+pub fn delay_message(why: &str) -> Value {
+    line("warn", "hindrance", why, json!({}))
+}
+
+/// Returns the stream message that explains why a run ended early.
+pub fn halt_message(plan: &Plan, outcome: &ApplyOutcome) -> Value {
+    let stale = if outcome::is_stale(outcome) { "the plan is stale: " } else { "" };
+    diagnostic(&format!("{stale}{}", outcome.reasons(plan).join("; ")))
+}
+
+/// Returns the last message of a stream, with the outcome.
+pub fn outcome_message(
+    plan: &Plan,
+    outcome: &ApplyOutcome,
+    complete: bool,
+    steps_left: usize,
+) -> Value {
+    let verb = plan.purpose.command();
+    let stale = !complete && outcome::is_stale(outcome);
+    let word = match (complete, outcome::has_acted(plan, outcome), stale) {
+        (true, ..) => "complete",
+        (false, true, _) => "partially completed",
+        (false, false, true) => "not started: the plan is stale",
+        (false, false, false) => "not started",
+    };
+    let more = json!({ "complete": complete, "stale": stale, "steps_left": steps_left, "summary": plan.summary() });
+    line(if complete { "info" } else { "error" }, "outcome", &format!("{verb} {word}"), more)
+}
+
+/// Returns the stream message that lists the steps outside the allow-list.
+pub fn not_allowed(plan: &Plan, steps: &[StepId]) -> Value {
+    let step = |id: &StepId| json!({ "id": id, "title": plan.steps[id].title, "needs": outcome::allowing_kinds(plan, id) });
+    let message =
+        format!("--allow does not cover {}", tsinfra_model::wording::count(steps.len(), "step"));
+    line(
+        "error",
+        "not_allowed",
+        &message,
+        json!({ "steps": Vec::from_iter(steps.iter().map(step)) }),
+    )
+}
+
+/// Returns the stream message with the result of a command that has no plan of its own.
+pub fn report(message: &str, more: Value) -> Value {
+    line("info", "report", message, more)
+}
+
+/// Returns the stream message with the result of `stop`, `start` or `vacate`.
+pub fn conclusions(plan: &Plan) -> Value {
+    line("info", "conclusion", &plan.conclusions.join(" "), json!({ "not_running": plan.missing }))
+}
+
+pub fn diagnostic(summary: &str) -> Value {
+    line("error", "diagnostic", summary, json!({ "severity": "error", "summary": summary }))
+}
+
+fn line(level: &str, kind: &str, message: &str, more: Value) -> Value {
+    let mut line = json!({
+        "@level": level,
+        "@message": message,
+        "@module": "tsinfra",
+        "type": kind,
+    });
+    if let (Some(line), Value::Object(more)) = (line.as_object_mut(), more) {
+        line.extend(more);
+    }
+    line
+}
+
+/// The event for the result of a backup, a restore or a drill.
+pub fn backup_result(result: &BackupResult) -> Value {
+    let message = super::backups::result(result, Default::default());
+    line(
+        "info",
+        "backup",
+        &super::text::unwrap_lines(message.trim()),
+        super::backups::result_json(result),
+    )
+}
+
+/// The event that precedes each part of a drill.
+pub fn drill_part(backup: &str, part: &str) -> Value {
+    line("info", "drill", part, json!({ "backup": backup }))
+}

@@ -1,0 +1,260 @@
+//! Formats the result of an apply: the completed and remaining work.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use tsinfra_execution::apply::event::ReplanEvent;
+use tsinfra_execution::apply::{ApplyOutcome, LockError, StepOutcome};
+use tsinfra_model::lock::StackLock;
+use tsinfra_model::plan::policy::window::Postponement;
+use tsinfra_model::plan::policy::{StepKind, required_effects};
+use tsinfra_model::plan::step::{Action, StepId};
+use tsinfra_model::plan::{Plan, PlanPurpose, Refusal};
+
+use super::paint::Paint;
+use super::plan::optional_count;
+use super::text::{count, escape_untrusted, wrap};
+
+/// The most steps outside an allow-list that are listed. The plan above shows them all.
+const STEPS_SHOWN: usize = 20;
+
+pub const FOLLOW_UP_MESSAGE: &str = "\nMore changes remain. These changes could not be planned until the previous steps had finished.\n\n";
+
+pub fn complete(plan: &Plan, paint: Paint) -> String {
+    if plan.is_state_only() {
+        return "The stack's state is up to date.\n".to_owned();
+    }
+    let sum = plan.summary();
+    let mut text = match plan.purpose {
+        PlanPurpose::Apply => format!(
+            "\n{} Resources: {} added, {} changed,{} {} destroyed.\n",
+            paint.strong("Apply complete!"),
+            sum.add,
+            sum.change,
+            optional_count(sum.replace, "re-created"),
+            sum.destroy
+        ),
+        PlanPurpose::Destroy => format!(
+            "\n{} Resources: {} destroyed.\n",
+            paint.strong("Destroy complete!"),
+            sum.destroy
+        ),
+        PlanPurpose::Refresh => format!(
+            "\n{} {} saved to the state; nothing else was modified.\n",
+            paint.strong("Refresh complete!"),
+            count(plan.state_updates.len(), "change")
+        ),
+        PlanPurpose::Adopt => format!(
+            "\n{} {} adopted; only labels were changed.\n",
+            paint.strong("Adopt complete!"),
+            count(sum.adopt, "object")
+        ),
+        PlanPurpose::Forget if plan.requested_by.is_some() => format!(
+            "\n{} {} no longer managed. The databases keep running.\n",
+            paint.strong("Eject complete!"),
+            count(sum.forget, "object")
+        ),
+        PlanPurpose::Forget => format!(
+            "\n{} {} no longer managed; only labels were changed.\n",
+            paint.strong("Forget complete!"),
+            count(sum.forget, "object")
+        ),
+    };
+    if plan.selection.as_ref().is_some_and(|it| it.steps_left_out + it.refusals_left_out > 0) {
+        let end = if plan.purpose == PlanPurpose::Destroy { " --destroy" } else { "" };
+        let plain = plan.effective_invocation().command(&format!("plan STACK{end}"));
+        let line = format!(
+            "Only part of the plan was applied. Run `{plain}` to see the remaining changes."
+        );
+        text.push_str(&format!("{}\n", wrap(&line, "Note: ", "      ")));
+    }
+    text
+}
+
+/// Formats the result of `stop`, `start` or `vacate`, from the empty plan that confirms it.
+pub fn conclusions(plan: &Plan) -> String {
+    plan.conclusions.iter().map(|it| format!("\n{}\n", wrap(it, "", ""))).collect()
+}
+
+/// Lists the steps that the allow-list does not cover, each with the kinds that would allow it.
+pub fn not_allowed(plan: &Plan, steps: &[StepId], paint: Paint) -> String {
+    let order = plan.order().unwrap_or_default();
+    let numbers: BTreeMap<&StepId, usize> = order.into_iter().zip(1..).collect();
+    let head = paint.removed("Not applied:");
+    let mut text = format!(
+        "\n{head} --allow does not cover {}, and nothing was changed.\n",
+        count(steps.len(), "step")
+    );
+    for id in steps.iter().take(STEPS_SHOWN) {
+        let kinds = allowing_kinds(plan, id).iter().map(|it| it.join(",")).collect::<Vec<String>>();
+        let needs = if kinds.is_empty() {
+            "always needs a person".to_owned()
+        } else {
+            format!("needs {}", kinds.join(" or "))
+        };
+        let line = format!("{}. {} ({needs})", numbers.get(id).unwrap_or(&0), plan.steps[id].title);
+        let _ = writeln!(text, "{}", wrap(&line, "  ! ", "    "));
+    }
+    if steps.len() > STEPS_SHOWN {
+        let _ = writeln!(text, "  ! and {} more", steps.len() - STEPS_SHOWN);
+    }
+    text + &wrap("To review and approve the plan, run the command without --allow.", "", "") + "\n"
+}
+
+/// Returns the alternative lists of kinds that allow a step.
+pub(super) fn allowing_kinds(plan: &Plan, id: &StepId) -> Vec<Vec<&'static str>> {
+    let effects = required_effects(plan, &plan.steps[id])
+        .map(|it| it.into_iter().map(StepKind::as_str).collect());
+    plan.repair_of(id).map(|it| vec![it.as_str()]).into_iter().chain(effects).collect()
+}
+
+pub fn not_recorded(why: &str) -> String {
+    wrap(&format!("This run is not in the history: {why}"), "Note: ", "      ")
+}
+
+pub fn postponed(postponement: &Postponement, paint: Paint) -> String {
+    format!(
+        "\n{} nothing was changed.\n{}\n",
+        paint.removed("Not applied:"),
+        wrap(&postponement.why, "", "")
+    )
+}
+
+/// Describes the holder of a stack's lock, in two lines.
+pub fn held_by(lock: &StackLock) -> String {
+    let StackLock { holder, purpose, acquired, renewed, .. } = lock;
+    let line = format!("The stack is locked by {holder} (`{purpose}`, started at {acquired}).");
+    let more = format!(
+        "The lock was last renewed at {renewed}. Steps started but not finished: {}.",
+        begun(lock)
+    );
+    format!("{}\n{}\n", wrap(&line, "", "  "), wrap(&more, "", "  "))
+}
+
+/// Lists the steps that the lock holder has started but not finished.
+fn begun(lock: &StackLock) -> String {
+    match lock.in_progress.iter().map(String::as_str).collect::<Vec<&str>>().join(", ") {
+        none if none.is_empty() => "none".to_owned(),
+        steps if lock.more_in_progress > 0 => format!("{steps} and {} more", lock.more_in_progress),
+        steps => steps,
+    }
+}
+
+pub fn taken_over(lock: &StackLock) -> String {
+    let StackLock { holder, purpose, renewed, .. } = lock;
+    let line = format!(
+        "Took over the lock from {holder} (`{purpose}`), which has not renewed it since {renewed}. Steps started but \
+         not finished: {}. tsinfra checks the effects of those steps before it makes any change.",
+        begun(lock)
+    );
+    wrap(&line, "Note: ", "  ")
+}
+
+pub fn lock_wait(lock: &StackLock) -> String {
+    format!("{}Waiting for the lock.", held_by(lock))
+}
+
+/// Formats a note that an apply whose plan became stale continues with a new plan, retries planning, or stops.
+pub fn resume_note(turn: ReplanEvent<'_>) -> String {
+    let line = match turn {
+        ReplanEvent::Resumed { why, plan } => {
+            let left = match plan.steps.len() {
+                0 => "no steps remain".to_owned(),
+                steps => format!("the apply continues with the remaining {}", count(steps, "step")),
+            };
+            format!(
+                "Something changed after the plan was created: {why}. tsinfra created a new plan, and {left}."
+            )
+        }
+        ReplanEvent::Retrying(Refusal { address, reason, .. }) => {
+            format!("Retrying, because the new plan is refused for {address}: {reason}.")
+        }
+        ReplanEvent::Aborted(why) => format!("The apply cannot continue automatically: {why}."),
+    };
+    wrap(&escape_untrusted(&line), "Note: ", "  ")
+}
+
+/// Formats the closing lines of a run that ended early: its progress, the causes and the next step.
+pub fn halted(plan: &Plan, outcome: &ApplyOutcome, paint: Paint) -> String {
+    if let Some(not_held) = &outcome.lock_error {
+        return lock_failure(not_held, paint);
+    }
+    let (has_started, is_stale) = (has_acted(plan, outcome), is_stale(outcome));
+    let (done, all) = (outcome.done.len(), count(plan.steps.len(), "step"));
+    let mut text = match (has_started, is_stale) {
+        (true, _) => {
+            format!("\n{} {done} of {all} completed.\n", paint.removed("Partially applied:"))
+        }
+        (false, true) => format!(
+            "\n{} the cluster has changed since this plan was created.\n",
+            paint.removed("Not applied:")
+        ),
+        (false, false) => format!("\n{} nothing was changed.\n", paint.removed("Not applied:")),
+    };
+    for reason in outcome.reasons(plan) {
+        let _ = writeln!(text, "{}", wrap(&reason, "  ! ", "    "));
+    }
+    let command = plan.command();
+    let is_different_database = outcome.cluster_id_mismatch.is_some()
+        || outcome.failed.values().any(|end| matches!(end, StepOutcome::ClusterIdMismatch(_)));
+    let next_step = match (has_started, is_stale) {
+        _ if is_different_database => {
+            "No further changes were made. First check the database's seed node and its PVC: the seed node may have \
+             lost its data and bootstrapped a new cluster."
+                .to_owned()
+        }
+        _ if plan.is_backup_command() => format!("Resolve the cause, and then run `{command}` again."),
+        _ if outcome.is_only_postponed() => {
+            format!("The apply stopped at a safe point. To finish, run `{command}` with the same `--window` when the window \
+                 opens again. Unattended runs do that for you if they allow `finish-approved`.")
+        }
+        (false, true) => "Create a new plan and apply it.".to_owned(),
+        (false, false) => format!("Run `{command}` again to create a new plan."),
+        (true, _) => format!(
+            "Completed steps are not rolled back, and Kubernetes continues any operation that has started. Run \
+             `{command}` again to finish."
+        ),
+    };
+    let _ = writeln!(text, "{}", wrap(&next_step, "", ""));
+    text
+}
+
+/// Returns whether a run that ended early may have changed anything.
+pub(super) fn has_acted(plan: &Plan, outcome: &ApplyOutcome) -> bool {
+    let begun = |end: &StepOutcome| {
+        matches!(
+            end,
+            StepOutcome::TimedOut(_)
+                | StepOutcome::Interrupted
+                | StepOutcome::Unknown(_)
+                | StepOutcome::ReadFailed(_)
+                | StepOutcome::ClusterIdMismatch(_)
+        )
+    };
+    plan.steps.iter().any(|(id, step)| {
+        let was_attempted = outcome.done.contains(id) || outcome.failed.get(id).is_some_and(begun);
+        was_attempted && !matches!(step.action, Action::Await)
+    })
+}
+
+pub(super) fn is_stale(outcome: &ApplyOutcome) -> bool {
+    outcome.stale.is_some()
+        || outcome.failed.values().any(|end| matches!(end, StepOutcome::Stale(_)))
+}
+
+fn lock_failure(not_held: &LockError, paint: Paint) -> String {
+    let head = paint.removed("Not applied: could not acquire the lock.");
+    match not_held {
+        LockError::Taken(lock) => format!(
+            "\n{head}\n{}{}\n",
+            held_by(lock),
+            wrap(
+                "To wait longer for the lock, increase --lock-timeout. If the lock holder is stuck, see `tsinfra \
+                 unlock --help`.",
+                "",
+                ""
+            )
+        ),
+        LockError::Failed(why) => format!("\n{head}\n{}\n", wrap(&escape_untrusted(why), "", "  ")),
+    }
+}

@@ -1,0 +1,396 @@
+//! Formats a plan as text: its changes, reasons, steps and refusals.
+//!
+//! A new object takes one line, to keep a first plan readable, and `--full` shows its fields. Updates always show every
+//! changed field.
+
+use std::fmt::Write as _;
+
+use tsinfra_model::backup::task::BackupTask;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::DatabaseScope;
+use tsinfra_model::plan::{
+    Change, ChangeOperation, Connection, FieldConflict, Plan, PlanPurpose, PlanSummary,
+};
+use tsinfra_model::stack::ResourceMove;
+
+use super::paint::Paint;
+use super::sections::{drift, impact, region_impact, steps, values};
+use super::text::{NAME_MAX, WIDTH, bytes, count, escape_untrusted, truncate, wrap};
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Style {
+    pub paint: Paint,
+    /// Whether to show every field of new objects.
+    pub full: bool,
+}
+
+pub fn plan(plan: &Plan, style: Style) -> String {
+    let mut text = drift::section(plan, style.paint);
+    if plan.purpose == PlanPurpose::Refresh {
+        text.push_str(&drift::state_updates(plan, style.paint));
+        text.push_str(&blocked(plan, style.paint));
+        text.push_str(&notes(plan));
+        return text;
+    }
+    if plan.is_empty() {
+        text.push_str(&no_changes(plan, style.paint));
+        for (key, change) in &plan.changes {
+            text.push_str(&object(
+                &key.to_string(),
+                change,
+                shows_reason(plan, key, change),
+                style,
+            ));
+        }
+        text.push_str(&notes(plan));
+        text.push_str(&partial(plan));
+        return text;
+    }
+    text.push_str(&wrap(&format!("{}:", heading(plan)), "", ""));
+    text.push('\n');
+    text.push_str(&legend(plan, style.paint));
+    text.push_str(&moved(plan));
+    for (key, change) in &plan.changes {
+        text.push_str(&object(&key.to_string(), change, shows_reason(plan, key, change), style));
+    }
+    text.push_str(&conflicts(plan));
+    text.push_str(&steps::list(plan, style.full));
+    text.push_str(&match style.full {
+        true => region_impact::section_in_full(plan),
+        false => region_impact::section(plan),
+    });
+    text.push_str(&blocked(plan, style.paint));
+    text.push_str(&notes(plan));
+    text.push_str(&partial(plan));
+    // A backup or a restore changes no objects, and its duration depends on data whose size is unknown.
+    if !plan.is_backup_command() {
+        text.push_str(&summary(plan, style.paint));
+        text.push_str(&impact::text(plan));
+    }
+    text
+}
+
+pub fn no_changes(plan: &Plan, paint: Paint) -> String {
+    let stack = escape_untrusted(&truncate(&plan.stack, NAME_MAX));
+    if plan.selection.is_some() && plan.missing.is_empty() {
+        let what = paint.strong("No changes");
+        return format!("{what} in the selected part of stack `{stack}`.\n");
+    }
+    let what = paint.strong("No changes.");
+    if !plan.conclusions.is_empty() {
+        return format!("{what}\n{}", super::outcome::conclusions(plan));
+    }
+    let (mut text, verb) = match plan.purpose {
+        PlanPurpose::Apply if !plan.missing.is_empty() => {
+            (not_running_note(&plan.missing), "apply")
+        }
+        PlanPurpose::Apply => {
+            let is_unreachable =
+                |it: &DatabaseScope| !plan.basis.databases.contains_key(&it.cluster);
+            let caveat = match plan.databases.iter().any(is_unreachable) {
+                true => " (unverified: a database does not respond)",
+                false => "",
+            };
+            (format!("{what} Stack `{stack}` matches its configuration{caveat}.\n"), "apply")
+        }
+        PlanPurpose::Destroy => {
+            let none = format!("{what} Stack `{stack}` has no objects to destroy.\n");
+            (none, "destroy")
+        }
+        PlanPurpose::Refresh => {
+            let what = paint.strong("Nothing to refresh.");
+            return format!("{what} The state of stack `{stack}` is up to date.\n");
+        }
+        PlanPurpose::Adopt => {
+            return format!("{what} There is nothing to adopt into stack `{stack}`.\n");
+        }
+        PlanPurpose::Forget => {
+            return format!("{what} Stack `{stack}` does not manage any object at that address.\n");
+        }
+    };
+    if plan.is_state_outdated {
+        let due = format!("The stack's state is missing or out of date; `{verb}` will update it.");
+        let _ = writeln!(text, "{}", wrap(&due, "", ""));
+    }
+    text
+}
+
+/// Formats the note for a plan that has nothing to apply although some database pods are not running.
+pub fn not_running_note(missing: &[String]) -> String {
+    let (members, are, them) = match missing {
+        [_] => ("1 member".to_owned(), "is", "it"),
+        more => (count(more.len(), "member"), "are", "them"),
+    };
+    let names = missing.iter().map(|name| truncate(name, NAME_MAX)).collect::<Vec<_>>().join(", ");
+    let line = format!(
+        "{members} {are} not running, and applying the stack will not recover {them}: {names}."
+    );
+    wrap(&line, "", "") + "\n"
+}
+
+/// Returns the plan's heading, without the final colon.
+pub(super) fn heading(plan: &Plan) -> String {
+    // A refused command has no steps.
+    let command = plan.requested_by.as_deref().and_then(|it| it.split(' ').next());
+    let what = match plan.purpose {
+        _ if command == Some("eject") => "eject stack".to_owned(),
+        _ if command == Some("restore") => "restore a database of stack".to_owned(),
+        _ if plan.backup_actions().any(|(_, it)| it.task == BackupTask::Check) => {
+            "verify a backup of stack".to_owned()
+        }
+        _ if plan.is_backup_command() || command == Some("backup") => "back up stack".to_owned(),
+        PlanPurpose::Apply | PlanPurpose::Destroy | PlanPurpose::Refresh => {
+            format!("{} stack", plan.purpose.command())
+        }
+        PlanPurpose::Adopt => "adopt objects into stack".to_owned(),
+        PlanPurpose::Forget => "stop managing objects in stack".to_owned(),
+    };
+    format!(
+        "Plan to {what} `{}` in namespace `{}` {}",
+        plan.stack,
+        plan.namespace,
+        describe_target(plan)
+    )
+}
+
+/// Describes the Kubernetes cluster that a plan targets. Plans print it first, so that users notice a wrong cluster in time.
+pub fn describe_target(plan: &Plan) -> String {
+    let target = escape_untrusted(&truncate(&plan.basis.target, NAME_MAX));
+    match &plan.basis.connection {
+        Connection::Sandbox => "in the sandbox".to_owned(),
+        Connection::Kubernetes { context: Some(context), .. } => {
+            format!("on {target} (context `{}`)", escape_untrusted(context))
+        }
+        Connection::Kubernetes { context: None, .. } => {
+            format!("on {target} (the current context)")
+        }
+    }
+}
+
+pub(super) const OPERATIONS: [(ChangeOperation, &str, &str); 8] = [
+    (ChangeOperation::Create, "+", "create"),
+    (ChangeOperation::Update, "~", "update in place"),
+    (ChangeOperation::Delete, "-", "destroy"),
+    (ChangeOperation::Replace, "-/+", "re-create (keeps pods and volumes)"),
+    (ChangeOperation::Recycle, "±", "wipe and re-create"),
+    (ChangeOperation::Keep, ".", "keep"),
+    (ChangeOperation::Adopt, ">", "adopt"),
+    (ChangeOperation::Forget, "<", "stop managing"),
+];
+
+fn sign(operation: ChangeOperation, paint: Paint) -> String {
+    match operation {
+        ChangeOperation::Create => paint.added("+"),
+        ChangeOperation::Update => paint.changed("~"),
+        ChangeOperation::Delete => paint.removed("-"),
+        ChangeOperation::Replace => format!("{}/{}", paint.removed("-"), paint.added("+")),
+        ChangeOperation::Recycle => paint.removed("±"),
+        ChangeOperation::Keep => ".".to_owned(),
+        ChangeOperation::Adopt => paint.added(">"),
+        ChangeOperation::Forget => paint.removed("<"),
+    }
+}
+
+fn legend(plan: &Plan, paint: Paint) -> String {
+    let used = OPERATIONS
+        .iter()
+        .filter(|(operation, _, _)| plan.changes.values().any(|c| c.operation == *operation));
+    let parts: Vec<String> =
+        used.map(|(operation, _, word)| format!("{} {word}", sign(*operation, paint))).collect();
+    if parts.is_empty() { String::new() } else { format!("\n  {}\n\n", parts.join("   ")) }
+}
+
+/// True if the plan's text includes the reason for an object's change.
+pub(super) fn shows_reason(plan: &Plan, key: &ObjectKey, change: &Change) -> bool {
+    match change.operation {
+        // The heading of a destroy already gives the reason for all deletions.
+        ChangeOperation::Delete if plan.purpose == PlanPurpose::Destroy => {
+            matches!(key.kind, Kind::PersistentVolumeClaim | Kind::PersistentVolume)
+        }
+        ChangeOperation::Create => !change.has_default_reason(),
+        ChangeOperation::Adopt | ChangeOperation::Forget => false,
+        _ => true,
+    }
+}
+
+fn object(address: &str, change: &Change, with_reason: bool, style: Style) -> String {
+    let mut text = String::new();
+    // The address may come from the state, which is untrusted.
+    let address = escape_untrusted(&truncate(address, NAME_MAX));
+    let sign = sign(change.operation, style.paint);
+    let mut about = vec![escape_untrusted(&change.summary)];
+    let is_short = matches!(
+        change.operation,
+        ChangeOperation::Delete | ChangeOperation::Recycle | ChangeOperation::Keep
+    );
+    if with_reason && is_short {
+        about.push(format!("(because {})", escape_untrusted(&change.reason)));
+    }
+    about.retain(|part| !part.is_empty());
+    let about = about.join("  ");
+    // Writing to a String cannot fail.
+    let _ = if address.len() + about.chars().count() + 6 > WIDTH {
+        writeln!(text, "  {sign} {address}\n{}", wrap(&about, "      ", "      "))
+    } else {
+        writeln!(
+            text,
+            "{}",
+            format!("  {sign} {address}  {}", style.paint.faint(&about)).trim_end()
+        )
+    };
+    if with_reason && !is_short {
+        let because = format!("because {}", change.reason);
+        let _ = writeln!(text, "{}", wrap(&because, "      ", "      "));
+    }
+    if change.operation == ChangeOperation::Adopt && !change.fields.is_empty() {
+        text.push_str("      after adoption, the next apply would change:\n");
+    }
+    let shows_fields = [ChangeOperation::Update, ChangeOperation::Replace, ChangeOperation::Adopt];
+    if shows_fields.contains(&change.operation) || style.full {
+        for field in &change.fields {
+            for line in values::lines(field, "      ", style.paint) {
+                let _ = writeln!(text, "{line}");
+            }
+        }
+    }
+    text
+}
+
+/// Lists the renamed clusters, pools and tiers.
+fn moved(plan: &Plan) -> String {
+    let line = |it: &ResourceMove| format!("{}\n", wrap(&renamed(it), "  # ", "      "));
+    let lines: String = plan.moved.iter().map(line).collect();
+    if lines.is_empty() { lines } else { format!("{lines}\n") }
+}
+
+pub(super) fn renamed(it: &ResourceMove) -> String {
+    format!("{} is renamed to {}; its objects keep their names", it.from, it.to)
+}
+
+pub(super) fn conflict(it: &FieldConflict) -> String {
+    let outcome = if it.is_forced { "will be overwritten" } else { "will not be overwritten" };
+    format!("{} {}: set by `{}`, {outcome}", it.object, it.field, it.manager)
+}
+
+fn conflicts(plan: &Plan) -> String {
+    if plan.conflicts.is_empty() {
+        return String::new();
+    }
+    let mut text = "\nFields set by other field managers:\n\n".to_owned();
+    for conflict in &plan.conflicts {
+        text.push_str(&wrap(&self::conflict(conflict), "  ! ", "      "));
+        text.push('\n');
+    }
+    text
+}
+
+/// Returns the heading above the reasons why a plan is blocked, without the final colon.
+pub(super) fn refusals_heading(plan: &Plan) -> String {
+    format!("Blocked by {}; nothing will be applied", count(plan.refusals.len(), "refusal"))
+}
+
+fn blocked(plan: &Plan, paint: Paint) -> String {
+    if plan.refusals.is_empty() {
+        return String::new();
+    }
+    let mut text = format!("\n{}\n\n", paint.removed(&format!("{}:", refusals_heading(plan))));
+    for entry in &plan.refusals {
+        let head = format!("{} ({})", entry.address, entry.rule);
+        for (part, indent) in [(head, "  ! "), (entry.reason.clone(), "      ")] {
+            text.push_str(&wrap(&part, indent, "      "));
+            text.push('\n');
+        }
+        text.push_str(&wrap(&entry.help, "      help: ", "            "));
+        text.push('\n');
+    }
+    text
+}
+
+fn notes(plan: &Plan) -> String {
+    let mut text = String::new();
+    for note in &plan.notes {
+        text.push('\n');
+        let warning = note.strip_prefix("Warning: ");
+        let (label, note) = warning.map_or(("Note: ", note.as_str()), |rest| ("Warning: ", rest));
+        text.push_str(&wrap(note, label, "      "));
+        text.push('\n');
+    }
+    text
+}
+
+fn partial(plan: &Plan) -> String {
+    let line =
+        partial_plan_note(plan).map(|line| format!("\n{}\n", wrap(&line, "Note: ", "      ")));
+    line.unwrap_or_default()
+}
+
+/// For a plan limited by `--target` or `--exclude`, lists those flags and counts the omitted steps and refusals.
+pub(super) fn partial_plan_note(plan: &Plan) -> Option<String> {
+    let selected = plan.selection.as_ref()?;
+    let flags = |flag: &str, addresses: &[String]| -> Vec<String> {
+        addresses.iter().map(|address| format!("{flag} {}", truncate(address, NAME_MAX))).collect()
+    };
+    let by = [flags("--target", &selected.target), flags("--exclude", &selected.exclude)];
+    let left_out = [(selected.steps_left_out, "step"), (selected.refusals_left_out, "refusal")];
+    let counts = left_out.iter().filter(|(number, _)| *number > 0);
+    let counts: Vec<String> = counts.map(|(number, what)| count(*number, what)).collect();
+    let left_out = match counts.is_empty() {
+        true => "nothing is".to_owned(),
+        false => format!(
+            "{} {}",
+            counts.join(" and "),
+            if left_out[0].0 + left_out[1].0 == 1 { "is" } else { "are" }
+        ),
+    };
+    Some(format!(
+        "This is a partial plan ({}): {left_out} omitted. After you apply the partial plan, plan the whole stack again.",
+        by.concat().join(", "),
+    ))
+}
+
+/// Formats the number of re-created objects for a plan's summary line. Returns an empty string for zero, so that the rare
+/// non-zero count stands out.
+pub fn optional_count(number: usize, word: &str) -> String {
+    if number == 0 { String::new() } else { format!(" {number} {word},") }
+}
+
+pub fn moved_amount(sum: &PlanSummary) -> String {
+    match (sum.bytes_moved, sum.moves_unknown_amount) {
+        (0, true) => "an unknown amount".to_owned(),
+        (known, true) => format!("{} plus an unknown amount", bytes(known)),
+        (known, false) => bytes(known),
+    }
+}
+
+/// Formats the amount of data that a plan deletes. A volume counts with its full capacity, because its usage is unknown.
+pub fn deleted_amount(sum: &PlanSummary) -> String {
+    let volumes =
+        format!("{} ({})", count(sum.volumes_deleted, "volume"), bytes(sum.bytes_deleted));
+    match (sum.volumes_deleted, sum.deletes_unknown_amount) {
+        (0, true) => "an unknown amount".to_owned(),
+        (0, false) => bytes(0),
+        (_, true) => format!("{volumes} plus an unknown amount in the database"),
+        (_, false) => volumes,
+    }
+}
+
+/// Formats a plan's `Plan:` and `Steps:` summary lines, which scripts may search for.
+pub fn summary(plan: &Plan, paint: Paint) -> String {
+    let sum = plan.summary();
+    let head = paint.strong("Plan:");
+    let waits = count(sum.waits, "wait");
+    let what = match plan.purpose {
+        PlanPurpose::Apply | PlanPurpose::Destroy | PlanPurpose::Refresh => {
+            let optional_count = optional_count(sum.replace, "to re-create");
+            let adopted =
+                if sum.adopt > 0 { format!("{} to adopt, ", sum.adopt) } else { String::new() };
+            format!(
+                "{adopted}{} to add, {} to change,{optional_count} {} to destroy",
+                sum.add, sum.change, sum.destroy
+            )
+        }
+        PlanPurpose::Adopt => format!("{} to adopt", sum.adopt),
+        PlanPurpose::Forget => format!("{} to stop managing", sum.forget),
+    };
+    format!("\n{head} {what}.\nSteps: {} ({waits}).\n", sum.steps)
+}

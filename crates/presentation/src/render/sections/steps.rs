@@ -1,0 +1,215 @@
+//! Formats the steps of a plan as a numbered list in execution order.
+
+mod moves;
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use db_engine::database_change::DatabaseCondition;
+use db_engine::drivers::driver;
+use tsinfra_model::k8s::object::Kind;
+use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::step::{Action, Risk, Step, StepId, Until};
+
+use crate::render::text::{seconds, wrap};
+
+/// The most consecutive replica moves that a plan lists one by one. A longer run becomes one entry, except with `--full`.
+const MAX_LISTED_MOVES: usize = 6;
+
+/// Formats a plan's numbered steps, if any. A long run of replica moves becomes one entry unless `is_full` is set.
+pub fn list(plan: &Plan, is_full: bool) -> String {
+    let Ok(order) = plan.order() else { return String::new() };
+    if order.is_empty() {
+        return String::new();
+    }
+    let mut text = format!("\n{}:\n\n", heading(plan));
+    for entry in entries(plan, &order, is_full) {
+        text.push_str(&entry.text());
+    }
+    text
+}
+
+pub(crate) fn heading(plan: &Plan) -> &'static str {
+    if plan.refusals.is_empty() {
+        "Steps, in execution order (`after` lists the steps that must finish first)"
+    } else {
+        "Steps that would run if the plan were not blocked"
+    }
+}
+
+/// One entry in a plan's printed step list: a single step, or a long run of replica moves shown as one.
+pub(crate) struct StepEntry<'a> {
+    /// The 1-based number of the first step that this list entry covers.
+    pub(crate) first: usize,
+    pub(crate) steps: &'a [&'a StepId],
+    pub(crate) title: String,
+    /// The sorted numbers of the steps that must finish first.
+    pub(crate) after: Vec<usize>,
+    /// The completion condition and timeout, as a clause that begins with "until". `None` if the step does not wait.
+    pub(crate) until: Option<String>,
+    /// A warning about the step's risk, such as a restart, downtime or data loss.
+    pub(crate) warning: Option<String>,
+}
+
+/// Returns the entries of a plan's printed step list. A long run of replica moves becomes one entry unless `is_full` is set.
+pub(crate) fn entries<'a>(
+    plan: &Plan,
+    order: &'a [&'a StepId],
+    is_full: bool,
+) -> Vec<StepEntry<'a>> {
+    let numbers = numbers(order);
+    let is_move = |id: &&&StepId| moved_group(&plan.steps[**id]).is_some();
+    let (mut entries, mut rest) = (Vec::new(), order);
+    while !rest.is_empty() {
+        let moves = if is_full { 0 } else { rest.iter().take_while(is_move).count() };
+        let is_collapsed = moves > MAX_LISTED_MOVES;
+        let (these, others) = rest.split_at(if is_collapsed { moves } else { 1 });
+        entries.push(match is_collapsed {
+            true => moves::collapsed_entry(plan, these, &numbers),
+            false => entry(plan, these, &numbers),
+        });
+        rest = others;
+    }
+    entries
+}
+
+fn moved_group(step: &Step) -> Option<i64> {
+    match &step.until {
+        Until::Database { fact: DatabaseCondition::ReplicasOn { group, .. }, .. } => Some(*group),
+        _ => None,
+    }
+}
+
+fn entry<'a>(
+    plan: &Plan,
+    one: &'a [&'a StepId],
+    numbers: &BTreeMap<&StepId, usize>,
+) -> StepEntry<'a> {
+    let step = &plan.steps[one[0]];
+    let mut after: Vec<usize> =
+        step.after.iter().filter_map(|id| numbers.get(id).copied()).collect();
+    after.sort_unstable();
+    let timeout = || seconds(step.timeout_seconds);
+    let until = || format!("until {} (timeout {})", until(&step.until), timeout());
+    StepEntry {
+        first: numbers[one[0]],
+        steps: one,
+        title: step.title.clone(),
+        after,
+        until: step.until.waits().then(until),
+        warning: warning(step),
+    }
+}
+
+impl StepEntry<'_> {
+    /// Returns the step number to print, or a range such as `3-9` for an entry that covers several steps.
+    pub(crate) fn number(&self) -> String {
+        match self.steps.len() {
+            1 => self.first.to_string(),
+            steps => format!("{}-{}", self.first, self.first + steps - 1),
+        }
+    }
+
+    fn text(&self) -> String {
+        let number = self.number();
+        let first = match self.steps.len() {
+            1 => format!("  {number:>3}  "),
+            _ => format!("{number:>5}  "),
+        };
+        let mut text = wrap(&self.title, &first, "       ") + "\n";
+        let after = (!self.after.is_empty()).then(|| format!("after {}", ranges(&self.after)));
+        let details: Vec<&str> = after.iter().chain(&self.until).map(String::as_str).collect();
+        let details = (!details.is_empty()).then(|| details.join("; "));
+        for line in details.iter().chain(&self.warning) {
+            // Writing to a String cannot fail.
+            let _ = writeln!(text, "{}", wrap(line, "       ", "       "));
+        }
+        text
+    }
+}
+
+pub fn numbers<'a>(order: &[&'a StepId]) -> BTreeMap<&'a StepId, usize> {
+    order.iter().enumerate().map(|(index, id)| (*id, index + 1)).collect()
+}
+
+/// Formats sorted numbers as ranges, such as `1-4, 7`.
+pub fn ranges(numbers: &[usize]) -> String {
+    let mut parts: Vec<(usize, usize)> = Vec::new();
+    for number in numbers {
+        match parts.last_mut() {
+            Some((_, last)) if *last + 1 == *number => *last = *number,
+            _ => parts.push((*number, *number)),
+        }
+    }
+    let shown = |(first, last): &(usize, usize)| match last - first {
+        0 => first.to_string(),
+        1 => format!("{first}, {last}"),
+        _ => format!("{first}-{last}"),
+    };
+    parts.iter().map(shown).collect::<Vec<String>>().join(", ")
+}
+
+/// Describes the condition that completes a step, as a clause to print after "until".
+pub fn until(until: &Until) -> String {
+    match until {
+        Until::Accepted => "the request is accepted".to_owned(),
+        Until::Elapsed { seconds: time } => format!("{} has elapsed", seconds(*time)),
+        Until::RolledOut { replicas: 0, .. } => "the StatefulSet has no pods left".to_owned(),
+        Until::RolledOut { replicas: 1, .. } => "the StatefulSet's pod is ready".to_owned(),
+        Until::RolledOut { replicas, .. } => format!("all {replicas} pods are ready"),
+        Until::Started { replicas: 1, .. } => "the StatefulSet's pod has started".to_owned(),
+        Until::Started { replicas, .. } => format!("all {replicas} pods have started"),
+        Until::ControllerSynced { .. } => {
+            "the StatefulSet controller has observed the change".to_owned()
+        }
+        Until::Gone { .. } | Until::UidGone { .. } => "the object no longer exists".to_owned(),
+        Until::Recreated { .. } => "the pod is re-created from the latest template".to_owned(),
+        Until::JobCompleted { .. } => "the Job has completed".to_owned(),
+        Until::PodsGone { object } if object.kind == Kind::Job => {
+            "the Job and its pods are deleted".to_owned()
+        }
+        Until::PodsGone { .. } => "all pods of the StatefulSet have stopped".to_owned(),
+        Until::Released { .. } => "the PVC is deleted and its volume is Released".to_owned(),
+        Until::MemberRemoved { .. } => "the database no longer lists the member".to_owned(),
+        Until::MemberRejoined { .. } => {
+            "the database reports the member as running again, with all its replicas in sync"
+                .to_owned()
+        }
+        Until::Restarted { .. } => "the same pod is ready again".to_owned(),
+        Until::Database { fact, .. } => fact.describe(),
+        Until::Expanded { size, .. } => {
+            format!("the volume and its file system are expanded to {size}")
+        }
+        Until::Joined { addresses, .. } => match addresses.len() {
+            1 => "the database reports the member as running".to_owned(),
+            n => format!("the database reports all {n} members as running"),
+        },
+    }
+}
+
+fn warning(step: &Step) -> Option<String> {
+    match step.risk {
+        Risk::None => None,
+        // The title already mentions the restart.
+        Risk::Restarts if step.action.object().is_some_and(|it| it.kind == Kind::Pod) => None,
+        Risk::Moves if matches!(step.until, Until::Database { .. }) => match &step.action {
+            Action::Execute { database, .. } => {
+                Some(driver(database.engine).info().move_description.to_owned())
+            }
+            _ => None,
+        },
+        Risk::Moves if step.removes_failed_member() => None,
+        Risk::Moves => Some("moves the member's data to the other members".to_owned()),
+        Risk::Restarts => {
+            Some("rolling restart: each pod restarts after the previous pod is ready".to_owned())
+        }
+        Risk::Stops if matches!(step.action, Action::Scale { .. }) => {
+            Some("downtime: the database is unavailable until you start it".to_owned())
+        }
+        Risk::Stops => {
+            Some("downtime: the database is unavailable until this restart is complete".to_owned())
+        }
+        Risk::Deletes => Some("data loss: permanently deletes data".to_owned()),
+        Risk::Exposes => Some("exposes the database outside the Kubernetes cluster".to_owned()),
+    }
+}

@@ -1,0 +1,63 @@
+//! Line wrapping, number formatting, and escaping of untrusted text.
+
+pub use tsinfra_model::wording::{bytes, count, escape_untrusted, seconds, truncate};
+
+/// The maximum line width in columns.
+pub const WIDTH: usize = 100;
+
+/// The most characters of one untrusted string that are displayed. Longer text is unreadable, and wrapping or diffing a megabyte
+/// takes minutes.
+pub const MAX_DISPLAYED_CHARS: usize = 10_000;
+
+/// The maximum displayed length of a name, path or address. Valid values are never longer.
+pub const NAME_MAX: usize = 1000;
+
+/// Wraps text at [`WIDTH`], with the prefix `first` on the first line and `rest` on the others.
+pub fn wrap(text: &str, first: &str, rest: &str) -> String {
+    wrapped(text, (first, rest), textwrap::Options::new(WIDTH))
+}
+
+/// Wraps a progress line at `width`. Long words are not broken, so that they can be searched for in logs.
+pub fn wrap_progress(text: &str, width: usize) -> String {
+    wrapped(text, ("", "    "), textwrap::Options::new(width).break_words(false))
+}
+
+/// Joins text that was wrapped for a terminal into one line.
+pub fn unwrap_lines(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<&str>>().join(" ")
+}
+
+fn wrapped<'a>(
+    text: &str,
+    (first, rest): (&'a str, &'a str),
+    options: textwrap::Options<'a>,
+) -> String {
+    // Do not break at hyphens, because a broken name cannot be copied.
+    let options = options
+        .initial_indent(first)
+        .subsequent_indent(rest)
+        .word_separator(textwrap::WordSeparator::AsciiSpace)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation);
+    let text = truncate(text, MAX_DISPLAYED_CHARS).replace(['\n', '\t'], " ");
+    let max_width = options.width.saturating_sub(textwrap::core::display_width(rest));
+    textwrap::fill(&glue_commands(&escape_untrusted(&text), max_width), options).replace(GLUE, " ")
+}
+
+/// A stand-in for a non-breaking space. It is a private-use character, so it does not occur in real text.
+const GLUE: char = '\u{f8ff}';
+
+/// Keeps each backticked command from being wrapped if it fits on a line. Half a command can be a different valid command.
+fn glue_commands(text: &str, max_width: usize) -> String {
+    let parts = text.split('`').enumerate().map(|(at, part)| {
+        let is_command =
+            at % 2 == 1 && ["tsinfra ", "kubectl "].iter().any(|it| part.starts_with(it));
+        // Allow for two backticks and a punctuation mark.
+        let fits = textwrap::core::display_width(part) + 3 <= max_width;
+        if is_command && fits {
+            part.replace(' ', GLUE.encode_utf8(&mut [0; 4]))
+        } else {
+            part.to_owned()
+        }
+    });
+    parts.collect::<Vec<String>>().join("`")
+}

@@ -1,0 +1,133 @@
+//! One simulated tsinfra process in a fault-injection trial: its inputs, its executor, and how it plans and applies.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use tsinfra_execution::apply::lock_guard::LockRequest;
+use tsinfra_execution::apply::{
+    ApplyOutcome, {self},
+};
+use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT};
+use tsinfra_model::plan::{Plan, PlanPurpose};
+use tsinfra_model::stack::Stack;
+use tsinfra_planning::survey::{
+    PlanError, PlanRequest, {self},
+};
+
+use super::faults::fault::Fault;
+use super::faults::faulty::FaultyWorld;
+use super::recording::Recording;
+
+/// The time to wait after a run with injected faults, so that its delayed requests arrive.
+pub(super) const DELIVERY_PAUSE: Duration = Duration::from_secs(90);
+
+#[derive(Clone, Debug)]
+pub struct Trial<'a> {
+    pub stack: &'a Stack,
+    /// The previously applied stack, if known.
+    pub previous: Option<&'a Stack>,
+    pub purpose: PlanPurpose,
+    pub consents: &'a [String],
+    /// The faults to inject, by request number.
+    pub faults: BTreeMap<usize, Fault>,
+    /// A recording of the real executor's fault-free run in the same cluster, which the trial replays up to its first fault.
+    pub recording: Option<&'a Recording>,
+    /// If true, the safety invariants are checked only when the simulated clock advances, not after each request.
+    pub is_large: bool,
+}
+
+/// Executes plans. Tests implement deliberately broken executors to check the safety monitor.
+#[allow(async_fn_in_trait, reason = "one thread drives a trial; its futures need not be Send")]
+pub trait Executor {
+    /// Lets a test alter a plan before it runs. The returned plan runs unless it contains a refusal.
+    fn rewrite(&self, plan: Arc<Plan>) -> Arc<Plan> {
+        plan
+    }
+
+    async fn run(
+        &self,
+        world: &FaultyWorld<'_>,
+        plan: &Plan,
+        lock_request: &LockRequest,
+    ) -> ApplyOutcome;
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct RealExecutor;
+
+impl Executor for RealExecutor {
+    async fn run(
+        &self,
+        world: &FaultyWorld<'_>,
+        plan: &Plan,
+        lock_request: &LockRequest,
+    ) -> ApplyOutcome {
+        let stop = AtomicBool::new(false);
+        apply::run(world, plan, lock_request, &stop, |_| (), |_| ()).await
+    }
+}
+
+pub(super) fn may_delete(trial: &Trial<'_>, consents: &[String]) -> bool {
+    let consented = |name: &String| {
+        let address = trial.stack.cluster_address(name).to_string();
+        trial.consents.iter().chain(consents).any(|consent| *consent == address)
+    };
+    let mut clusters = trial.stack.clusters.values();
+    let is_deletable = |cluster: &tsinfra_model::stack::Cluster| {
+        cluster.protect != Some(true) || consented(&cluster.name)
+    };
+    let is_data_consent = |address: &String| {
+        ["cluster.", "module.", "PersistentVolume/"].iter().any(|it| address.starts_with(it))
+            && ![".same-node", ".same-zone"].iter().any(|it| address.ends_with(it))
+            // The address of a declared cluster confirms an upgrade.
+            && !trial.stack.clusters.keys().any(|name| trial.stack.cluster_address(name).to_string() == *address)
+    };
+    match trial.purpose {
+        PlanPurpose::Destroy => clusters.all(is_deletable),
+        PlanPurpose::Apply | PlanPurpose::Refresh | PlanPurpose::Adopt | PlanPurpose::Forget => {
+            trial.consents.iter().chain(consents).any(is_data_consent)
+        }
+    }
+}
+
+/// A plan and the outcome of applying it. The outcome is `None` if the plan was refused or empty.
+pub(super) type ActorResult = Result<(Arc<Plan>, Option<ApplyOutcome>), PlanError>;
+
+pub(super) async fn plan_and_apply(
+    world: &FaultyWorld<'_>,
+    trial: &Trial<'_>,
+    holder: &str,
+    consents: &[String],
+    executor: &impl Executor,
+) -> ActorResult {
+    let Trial { stack, purpose, .. } = *trial;
+    let request = PlanRequest { stack, digest: "of-a-trial", purpose, consents };
+    let plan = Arc::new(survey::plan(world, &request).await?);
+    Ok(execute_plan(world, plan, holder, executor).await)
+}
+
+/// Executes a plan, unless it is refused or empty.
+pub(super) async fn execute_plan(
+    world: &FaultyWorld<'_>,
+    plan: Arc<Plan>,
+    holder: &str,
+    executor: &impl Executor,
+) -> (Arc<Plan>, Option<ApplyOutcome>) {
+    let plan = executor.rewrite(plan);
+    if !plan.refusals.is_empty() || !plan.has_work() {
+        return (plan, None);
+    }
+    let lock_request = LockRequest {
+        holder: holder.to_owned(),
+        purpose: "apply".to_owned(),
+        timeout: 4 * (LEASE_DURATION + REQUEST_TIMEOUT),
+    };
+    world.start_plan(&plan);
+    let outcome = executor.run(world, &plan, &lock_request).await;
+    if outcome.is_complete(&plan) {
+        world.check_lock_released();
+    }
+    (plan, Some(outcome))
+}

@@ -1,0 +1,190 @@
+//! Simulates a user after a trial's faults: the user repeats the command, and follows the fix that each refusal suggests.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use tsinfra_execution::apply::{ApplyOutcome, StepOutcome};
+use tsinfra_model::plan::selection::Selection;
+use tsinfra_model::plan::{Plan, PlanPurpose, Refusal};
+use tsinfra_model::stack::Stack;
+use tsinfra_planning::survey::{
+    PlanRequest, {self},
+};
+
+use super::actor::{
+    ActorResult, DELIVERY_PAUSE, Executor, Trial, execute_plan, may_delete, plan_and_apply,
+};
+use super::faults::fault::Fault;
+use super::faults::faulty::FaultyWorld;
+use super::fix::Fix;
+use super::trial_context::TrialContext;
+use super::trial_report::RERUNS_MAX;
+
+const MAX_FIXES: usize = 8;
+
+/// Plans and applies until the plan is empty. Returns the number of runs that had work, excluding refused runs.
+pub(super) async fn converge(
+    scene: &TrialContext,
+    trial: &Trial<'_>,
+    executor: &impl Executor,
+) -> usize {
+    let (mut stack, mut consents) = (Cow::Borrowed(trial.stack), trial.consents.to_vec());
+    let (mut reruns, mut last) = (0, String::new());
+    while reruns <= RERUNS_MAX {
+        let name = format!("carla-{}", reruns + scene.fixes.get());
+        let trial = &Trial { stack: &stack, ..trial.clone() };
+        let world = FaultyWorld::new(scene, &name, may_delete(trial, &consents), BTreeMap::new());
+        let end =
+            world.run_until_killed(plan_and_apply(&world, trial, &name, &consents, executor)).await;
+        if matches!(&end, Some(Ok((plan, None))) if plan.refusals.is_empty()) {
+            return reruns;
+        }
+        last = describe_end(end.as_ref());
+        let fix =
+            end.and_then(Result::ok).and_then(|(plan, end)| find_fix(scene, trial, &plan, end));
+        reruns += usize::from(fix.is_none() || scene.fixes.get() >= MAX_FIXES);
+        match follow_fixes(scene, trial, fix, &mut consents, executor).await {
+            ControlFlow::Continue(edited) => stack = edited.map_or(stack, Cow::Owned),
+            ControlFlow::Break(()) => return reruns,
+        }
+        scene.advance(DELIVERY_PAUSE);
+    }
+    scene.monitor.borrow_mut().report(format!("not converged after {RERUNS_MAX} runs: {last}"));
+    RERUNS_MAX + 1
+}
+
+/// Why a run did not converge. `end` is `None` if the run was killed.
+fn describe_end(end: Option<&ActorResult>) -> String {
+    match end {
+        Some(Ok((plan, None))) => describe_refusals(plan),
+        Some(Ok((plan, Some(outcome)))) if outcome.is_complete(plan) => {
+            "every run finds more changes to apply".to_owned()
+        }
+        Some(Ok((plan, Some(outcome)))) => outcome.reasons(plan).join("; "),
+        Some(Err(why)) => why.to_string(),
+        None => "the run does not terminate".to_owned(),
+    }
+}
+
+/// Follows the fix that a refusal suggests. If the fix runs an apply that suggests another fix, follows the next fix. Returns the stack
+/// if a fix edited it, or `Break` if the user can do nothing.
+async fn follow_fixes(
+    scene: &TrialContext,
+    trial: &Trial<'_>,
+    mut fix: Option<Fix>,
+    consents: &mut Vec<String>,
+    executor: &impl Executor,
+) -> ControlFlow<(), Option<Stack>> {
+    let (all, mut edited) = (&Selection::default(), None);
+    while let Some(next) = fix.take().filter(|_| scene.fixes.get() < MAX_FIXES) {
+        scene.fixes.set(scene.fixes.get() + 1);
+        match next {
+            Fix::Unavailable => return ControlFlow::Break(()),
+            Fix::Consent(more) => {
+                consents.extend(more);
+                scene.monitor.borrow_mut().allow_colocation(consents);
+            }
+            Fix::Edit(stack) => edited = Some(stack),
+            Fix::Delete(object) => scene.delete_as_owner(&object),
+            Fix::ResetMember { claim, pod } => {
+                scene.delete_as_owner(&claim);
+                scene.delete_as_owner(&pod);
+            }
+            Fix::Relabel(claim) => scene.relabel(&claim),
+            Fix::RestoreVolumes => scene.restore_volumes(),
+            Fix::ApplyFirst(first) => {
+                // The consent for a pod would make this apply a replacement.
+                let mut kept = consents.clone();
+                kept.retain(|consent| {
+                    !(consent.starts_with("Pod/") && trial.consents.contains(consent))
+                });
+                fix = apply(scene, trial, (&first, all), &kept, executor).await
+            }
+            Fix::ReplaceFirst(first) => {
+                fix = apply(scene, trial, (&first, all), consents, executor).await
+            }
+            Fix::Target(address) => {
+                let selection = &Selection { targets: vec![address], ..Selection::default() };
+                fix = apply(scene, trial, (trial.stack, selection), &[], executor).await;
+            }
+            Fix::Repair => {
+                if let Ok(repairing) =
+                    survey::requested::repair(&scene.sandbox, trial.stack, None).await
+                {
+                    fix = apply(scene, trial, (&repairing, all), &[], executor).await;
+                }
+            }
+        }
+    }
+    ControlFlow::Continue(edited)
+}
+
+/// Returns the fix that a run suggests. `end` is `None` if the plan was not applied.
+fn find_fix(
+    scene: &TrialContext,
+    trial: &Trial<'_>,
+    plan: &Plan,
+    end: Option<ApplyOutcome>,
+) -> Option<Fix> {
+    match end {
+        None if plan.refusals.is_empty() => None,
+        None => fix_for_refusals(scene, trial, plan),
+        Some(end) if end.failed.values().any(|it| matches!(it, StepOutcome::TimedOut(_))) => {
+            Fix::after_timeout(plan)
+        }
+        Some(end) if !end.is_complete(plan) && was_scaled_in(trial) => Fix::for_empty_member(plan),
+        Some(_) => None,
+    }
+}
+
+/// Returns the first usable fix that a plan's refusals suggest.
+fn fix_for_refusals(scene: &TrialContext, trial: &Trial<'_>, plan: &Plan) -> Option<Fix> {
+    scene.log(&describe_refusals(plan));
+    let world = scene.sandbox.snapshot();
+    let usual = |refusal| Fix::from_refusal(refusal, &world, trial.stack, trial.previous);
+    let for_leftovers = || {
+        let unused =
+            plan.refusals.iter().find_map(|refusal| Fix::for_unused_claim(refusal, &world));
+        unused.or_else(|| Fix::for_empty_member(plan)).filter(|_| was_scaled_in(trial))
+    };
+    let was_scaled_out = trial.faults.values().any(|fault| *fault == Fault::Autoscaled);
+    let for_dropped =
+        || plan.refusals.iter().find_map(Fix::for_dropped_member).filter(|_| was_scaled_out);
+    plan.refusals.iter().find_map(usual).or_else(for_leftovers).or_else(for_dropped)
+}
+
+/// True if a user scaled a pool in by hand. Nothing else may leave an unused PVC or member that blocks an apply.
+fn was_scaled_in(trial: &Trial<'_>) -> bool {
+    trial.faults.values().any(|fault| *fault == Fault::Scaled)
+}
+
+/// Runs an apply as part of a refusal's fix, without any consent to delete data. Returns the next fix.
+async fn apply(
+    scene: &TrialContext,
+    trial: &Trial<'_>,
+    (stack, selection): (&Stack, &Selection),
+    consents: &[String],
+    executor: &impl Executor,
+) -> Option<Fix> {
+    let name = format!("fix-{}", scene.fixes.get());
+    let world = FaultyWorld::new(scene, &name, false, BTreeMap::new());
+    let request =
+        PlanRequest { stack, digest: "of-a-trial", purpose: PlanPurpose::Apply, consents };
+    let run = async {
+        let plan = Arc::new(survey::plan_selection(&world, &request, selection).await.ok()?);
+        Some(execute_plan(&world, plan, &name, executor).await)
+    };
+    let (plan, end) = world.run_until_killed(run).await.flatten()?;
+    if let Some(end) = end.as_ref().filter(|it| !it.is_complete(&plan)) {
+        scene.log(&format!("{name}: {}", end.reasons(&plan).join("; ")));
+    }
+    find_fix(scene, trial, &plan, end)
+}
+
+fn describe_refusals(plan: &Plan) -> String {
+    let refusal =
+        |it: &Refusal| format!("{} ({}): {}; {}", it.address, it.rule, it.reason, it.help);
+    format!("refused: {}", plan.refusals.iter().map(refusal).collect::<Vec<_>>().join("; "))
+}

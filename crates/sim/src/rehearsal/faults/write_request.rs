@@ -1,0 +1,68 @@
+//! A write request from a simulated tsinfra process, in the form that the trial's log and safety monitors use.
+
+use serde_json::Value;
+use tsinfra_model::inventory::Inventory;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::ObjectVersion;
+use tsinfra_model::plan::step::Action;
+use tsinfra_model::world::{StepOutput, WriteError};
+
+#[derive(Clone, Debug)]
+pub(crate) enum WriteRequest {
+    Perform(Action),
+    SaveInventory(Box<Inventory>),
+    DeleteInventory,
+    CompareAndSwap(ObjectKey, Value, Option<ObjectVersion>),
+}
+
+impl WriteRequest {
+    /// True for an action, unless a backup step performs it on one of its Jobs. No plan lists those actions.
+    pub(crate) fn is_step_action(&self) -> bool {
+        let is_worker = |it: &ObjectKey| it.kind == Kind::Job && it.name.starts_with("restic-");
+        matches!(self, Self::Perform(action) if !action.object().is_some_and(is_worker))
+    }
+}
+
+/// The response to a write: the version after a compare-and-swap, or the output of an action.
+pub(crate) type WriteResponse = Result<(ObjectVersion, Option<StepOutput>), WriteError>;
+
+pub(crate) fn describe_action(action: &Action) -> String {
+    match action {
+        Action::Create { object, .. } => format!("create {object}"),
+        Action::Update { object, .. } => format!("update {object}"),
+        Action::Delete { object, .. } | Action::DeleteEmptySet { object, .. } => {
+            format!("delete {object}")
+        }
+        Action::ForceDeletePod { pod, .. } => format!("force-delete {pod}"),
+        Action::Restart { pod, .. } => format!("restart the process in {pod}"),
+        Action::Hold { volume, .. } => format!("hold {volume}"),
+        Action::Reserve { volume, .. } => format!("reserve {volume}"),
+        Action::SetReclaim { volume, policy, .. } => format!("set {volume} to {policy}"),
+        Action::Relabel { object, .. } => format!("relabel {object}"),
+        Action::TakeOver { object, .. } => format!("take over {object}"),
+        Action::Purge { volume, .. } => format!("delete {volume}"),
+        Action::Execute { statement, .. } => format!("send {}", statement.redacted()),
+        Action::ResumeJob { job, .. } => format!("start {job}"),
+        Action::DeleteCompletedJob { job, .. } => format!("retire {job}"),
+        Action::Expand { claim, .. } => format!("expand {claim}"),
+        Action::Orphan { object, .. } => format!("orphan {object}"),
+        Action::Scale { object, to, .. } => format!("scale {object} to {to}"),
+        Action::Identify { set, .. } => format!("label the claims of {set}"),
+        Action::Backup(_) | Action::Await => "wait".to_owned(),
+    }
+}
+
+impl std::fmt::Display for WriteRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Perform(action) => f.write_str(&describe_action(action)),
+            Self::SaveInventory(_) => f.write_str("save the state"),
+            Self::DeleteInventory => f.write_str("delete the state"),
+            Self::CompareAndSwap(key, ..) if key.kind != Kind::Lease => write!(f, "write {key}"),
+            Self::CompareAndSwap(_, manifest, _) => {
+                let step = manifest.pointer("/metadata/annotations");
+                write!(f, "write the lock {}", step.cloned().unwrap_or_default())
+            }
+        }
+    }
+}

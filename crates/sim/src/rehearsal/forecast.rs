@@ -1,0 +1,319 @@
+//! Rehearses a plan on a copy of the observed world: once without faults, once with a crash after each action, and with every
+//! fault at each request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use db_engine::drivers::driver;
+use db_engine::engine::CountKind;
+use tsinfra_model::k8s::object::{Kind, Labels};
+use tsinfra_model::observed::{ListRequest, Observed, ReadScope};
+use tsinfra_model::plan::effect::StepEffect;
+use tsinfra_model::plan::step::{Action, Step, StepId};
+use tsinfra_model::plan::{Plan, PlanPurpose};
+use tsinfra_model::stack::Stack;
+use tsinfra_model::world::{ReadError, World};
+use tsinfra_planning::survey;
+
+use super::faults::fault::Fault;
+use super::matrix::TrialOperation;
+use super::object_changes::ObjectChanges;
+use super::sample::{
+    TrialCoverage, {self},
+};
+use super::soak::{
+    SoakSummary, TrialCase, TrialFailure, {self},
+};
+use super::stopped;
+use crate::sandbox::{Prerequisites, Sandbox, SimCluster};
+
+#[derive(Clone, Debug)]
+pub struct RehearsalRequest<'a> {
+    pub stack: &'a Stack,
+    pub purpose: PlanPurpose,
+    pub consents: &'a [String],
+    pub plan: &'a Plan,
+    /// If true, only crashes of tsinfra are tested, and no other faults.
+    pub is_quick: bool,
+    /// Whether to run every trial even for a large plan.
+    pub is_exhaustive: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct RehearsalResult {
+    /// The simulated duration of the fault-free run.
+    pub duration: Duration,
+    /// The sum of all step timeouts.
+    pub total_timeout: Duration,
+    /// Rule violations and unexpected outcomes in the fault-free run.
+    pub violations: Vec<String>,
+    /// The lowest number of ready members that each cluster had, counted separately for control and storage members.
+    pub margins: Vec<QuorumMargin>,
+    /// The result of killing tsinfra after each action of the plan.
+    pub crashes: Vec<CrashResult>,
+    pub tally: SoakSummary,
+    /// The number of kinds of fault that apply to the cluster.
+    pub fault_kinds: usize,
+    /// True if faults were injected at only a sample of the requests.
+    pub is_sample: bool,
+    /// The trials that violated a safety rule or ended with different objects than the fault-free run.
+    pub failures: Vec<TrialFailure>,
+}
+
+impl RehearsalResult {
+    /// True if no safety rule was violated and every trial ended with the same objects as the fault-free run.
+    pub fn is_safe(&self) -> bool {
+        self.violations.is_empty()
+            && self.failures.is_empty()
+            && self.crashes.iter().all(|crash| crash.violations.is_empty())
+    }
+}
+
+/// The lowest number of a cluster's control members, or storage members, that were ready after all had first been ready.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QuorumMargin {
+    pub cluster: String,
+    /// The group of members that is counted: `control`, or `storing` for storage members.
+    pub domain: String,
+    pub ready: usize,
+    pub total: usize,
+    /// For each kind of replicated data: its name, the running replicas in the worst case, and the total replicas.
+    pub replicas: Vec<(String, usize, usize)>,
+}
+
+/// The result of killing a run after one action.
+#[derive(Clone, Debug)]
+pub struct CrashResult {
+    /// The plan step after which tsinfra was killed. `None` for an action outside the plan, such as releasing the lock.
+    pub step: Option<StepId>,
+    /// The action after which tsinfra was killed, e.g. `create StatefulSet/tsdb/history-data`.
+    pub after: String,
+    /// The objects changed before the crash.
+    pub changes: ObjectChanges,
+    pub started: StartedWork,
+    /// The number of fault-free runs needed to finish.
+    pub reruns: usize,
+    pub violations: Vec<String>,
+}
+
+/// The database operations that a run has started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StartedWork {
+    pub restarts: usize,
+    /// The number of statements sent that move data.
+    pub moves: usize,
+    pub statements: usize,
+}
+
+impl StartedWork {
+    fn with(mut self, step: &Step) -> Self {
+        match step.action {
+            _ if step.has_effect(StepEffect::RestartsMember) => self.restarts += 1,
+            _ if step.has_effect(StepEffect::MovesData) => self.moves += 1,
+            Action::Execute { .. } => self.statements += 1,
+            _ => {}
+        }
+        self
+    }
+}
+
+/// The error for a simulated copy that produces a different plan than the real cluster.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "cannot rehearse this plan: the simulated copy of the cluster produces a different plan ({0})"
+)]
+pub struct SimulationMismatch(pub String);
+
+/// Observes everything that the simulated copy needs: the plan's inputs, all nodes, volumes and StorageClasses, and the replica
+/// map of clusters that scale.
+pub async fn observe(world: &dyn World, stack: &Stack) -> Result<Observed, ReadError> {
+    let widen_scope = |scope: &mut ReadScope| {
+        for kind in [Kind::Node, Kind::PersistentVolume, Kind::StorageClass] {
+            scope.lists.retain(|list| list.kind != kind);
+            scope.lists.push(ListRequest { kind, namespace: None, labels: Labels::new() });
+        }
+    };
+    let mut survey = survey::observe(world, stack, widen_scope).await?;
+    let holdings = survey::replica_map_queries(&survey);
+    if !holdings.is_empty() {
+        let scope = ReadScope { replica_maps: holdings, ..ReadScope::default() };
+        survey.observed.replica_maps = world.observe(&scope).await?.replica_maps;
+    }
+    Ok(survey.observed)
+}
+
+/// Receives the number of finished trials and the total.
+pub type ProgressCallback<'a> = &'a (dyn Fn(usize, usize) + Sync);
+
+/// Rehearses a plan on a copy of the observed world.
+pub async fn rehearse(
+    observed: &Observed,
+    request: &RehearsalRequest<'_>,
+) -> Result<RehearsalResult, SimulationMismatch> {
+    rehearse_with_progress(observed, request, &|_, _| ()).await
+}
+
+pub async fn rehearse_with_progress(
+    observed: &Observed,
+    request: &RehearsalRequest<'_>,
+    on_progress: ProgressCallback<'_>,
+) -> Result<RehearsalResult, SimulationMismatch> {
+    if request.plan.restores().next().is_some() {
+        return Err(SimulationMismatch("the copy has no backup to restore".to_owned()));
+    }
+    let made = request.stack.with_original_names(&request.plan.names);
+    let copy = Sandbox::from_snapshot(SimCluster::from_observed_with(
+        observed,
+        &request.plan.databases,
+        stopped::rebuild_databases(observed, &made).await,
+    ));
+    // An observation does not include the PVC of a repository.
+    if request.plan.backup_actions().next().is_some() {
+        let repository_claims = Prerequisites::for_stack(request.stack).repository_claims;
+        copy.add_prerequisites(&Prerequisites { repository_claims, ..Prerequisites::default() });
+    }
+    let base = copy.snapshot();
+    let name = "rehearsal".to_owned();
+    let (stack, consents) = (request.stack.clone(), request.consents.to_vec());
+    let extent = if request.is_exhaustive {
+        TrialCoverage::Exhaustive
+    } else {
+        TrialCoverage::for_plan(&stack, request.plan)
+    };
+    let is_sample = extent != TrialCoverage::Exhaustive;
+    let operation =
+        TrialOperation::with_extent(name, base, stack, request.purpose, consents, extent).await;
+    let baseline = &operation.baseline;
+    let steps = steps_of(request.plan, &baseline.actions);
+    if let Some(other) = find_mismatch(request.plan, &baseline.actions) {
+        return Err(SimulationMismatch(other));
+    }
+    let operations = std::slice::from_ref(&operation);
+    let kinds = Fault::for_cluster(&operation.base);
+    let places: Vec<TrialCase> = match (request.is_quick, is_sample) {
+        (true, _) => Vec::new(),
+        (false, true) => sample::sample_faults(&kinds, baseline.effects),
+        (false, false) => soak::exhaustive_cases(operations),
+    };
+    let steps = steps.into_iter().scan(StartedWork::default(), |started, id| {
+        *started = id.as_ref().map_or(*started, |id| started.with(&request.plan.steps[id]));
+        Some((id, *started))
+    });
+    let mut actions: Vec<_> = steps.zip(&baseline.actions).collect();
+    if is_sample {
+        let chosen = sample::sample_crashes(&baseline.actions, sample::member_count(request.stack));
+        actions.retain(|(_, (effect, _))| chosen.contains(effect));
+    }
+    let (finished, all) = (AtomicUsize::new(0), actions.len() + places.len());
+    let next = || on_progress(finished.fetch_add(1, Ordering::Relaxed) + 1, all);
+    let crash = async |((step, started), (effect, after)): &(
+        (Option<StepId>, StartedWork),
+        &(usize, String),
+    )| {
+        let report =
+            operation.run_with_faults(BTreeMap::from([(*effect, Fault::CrashAfter)])).await;
+        next();
+        let (step, after) = (step.clone(), after.clone());
+        let changes = report.crash_changes.unwrap_or_default();
+        CrashResult {
+            step,
+            after,
+            changes,
+            started: *started,
+            reruns: report.reruns,
+            violations: report.violations,
+        }
+    };
+    let crashes = soak::map_parallel(&actions, crash);
+    let margins = baseline.min_ready.iter().map(|(place, counts)| margin(&made, place, *counts));
+    let timeouts = request.plan.steps.values().map(|step| step.timeout_seconds).sum();
+    let (tally, failures) = soak::run_all_with_progress(operations, &places, &next);
+    Ok(RehearsalResult {
+        duration: baseline.duration,
+        total_timeout: Duration::from_secs(timeouts),
+        violations: baseline.violations.clone(),
+        margins: margins.collect(),
+        crashes,
+        tally,
+        fault_kinds: kinds.len(),
+        is_sample: is_sample && (!request.is_quick || actions.len() < baseline.actions.len()),
+        failures,
+    })
+}
+
+/// Maps each action to its plan step. Identical actions are matched in plan order.
+fn steps_of(plan: &Plan, actions: &[(usize, String)]) -> Vec<Option<StepId>> {
+    let order = plan.order().unwrap_or_default().into_iter();
+    let named =
+        order.map(|id| (id, super::faults::write_request::describe_action(&plan.steps[id].action)));
+    let mut left: BTreeMap<String, Vec<(&StepId, String)>> = BTreeMap::new();
+    for (id, planned) in named {
+        left.entry(action_key(&planned).to_owned()).or_default().push((id, planned));
+    }
+    let step = |(_, done): &(usize, String)| {
+        let left = left.get_mut(action_key(done))?;
+        let place = left.iter().position(|(_, planned)| is_same(planned, done))?;
+        Some(left.remove(place).0.clone())
+    };
+    actions.iter().map(step).collect()
+}
+
+/// Describes an action that is in the plan but not in the simulated run, or the reverse.
+fn find_mismatch(plan: &Plan, actions: &[(usize, String)]) -> Option<String> {
+    let lock = |action: &&str| !action.contains(" Lease/");
+    let done: Vec<&str> = actions.iter().map(|(_, action)| action.as_str()).filter(lock).collect();
+    let planned: Vec<String> = plan
+        .steps
+        .values()
+        .filter(|step| step.action.object().is_some())
+        .map(|step| super::faults::write_request::describe_action(&step.action))
+        .collect();
+    let (all_done, all_planned): (BTreeSet<&str>, BTreeSet<&str>) =
+        (done.iter().copied().collect(), planned.iter().map(String::as_str).collect());
+    let missing = planned.iter().find(|action| {
+        !all_done.contains(action.as_str()) && !done.iter().any(|done| is_same(action, done))
+    });
+    let missing = missing.map(|action| format!("without `{action}`"));
+    let more = done.iter().find(|action| {
+        !all_planned.contains(*action) && !planned.iter().any(|planned| is_same(planned, action))
+    });
+    missing.or_else(|| more.map(|action| format!("with `{action}`")))
+}
+
+/// Returns a key to match a planned action with its executed form. Statements share one key, because their text can change.
+fn action_key(action: &str) -> &str {
+    if action.starts_with("send ") { "send" } else { action }
+}
+
+/// True if an executed action's description equals the planned one, with IDs in place of the member placeholders.
+fn is_same(planned: &str, done: &str) -> bool {
+    let named =
+        planned.split_once('<').and_then(|(before, it)| Some((before, it.split_once('>')?.1)));
+    let Some((before, after)) = named.filter(|_| planned != done) else { return planned == done };
+    let rest = done.strip_prefix(before);
+    rest.is_some_and(|it| is_same(after, it.trim_start_matches(|c: char| c.is_ascii_digit())))
+}
+
+fn margin(stack: &Stack, place: &(String, String), (ready, total): (usize, usize)) -> QuorumMargin {
+    let (cluster, domain) = place.clone();
+    let down = total.saturating_sub(ready);
+    let declared = stack.clusters.get(&cluster).filter(|_| domain == "storing");
+    let replicas = declared.map_or_else(Vec::new, |declared| {
+        let count = |(what, replicas): (String, u32)| {
+            let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
+            (what, replicas.saturating_sub(down), replicas)
+        };
+        let databases = declared.databases.iter();
+        let databases = databases.map(|(name, it)| (format!("database `{name}`"), it.replicas));
+        let counts = driver(declared.engine).info().engine_counts.iter();
+        let own = counts.filter_map(|it| match it.kind {
+            CountKind::SchemaReplicas => Some(("schema".to_owned(), declared.schema_replication)),
+            CountKind::DataReplicas => Some(("data".to_owned(), declared.data_replication)),
+            CountKind::Voters => None,
+        });
+        own.chain(databases).map(count).collect()
+    });
+    let cluster = stack.cluster_address(&cluster).name().to_owned();
+    QuorumMargin { cluster, domain, ready, total, replicas }
+}

@@ -1,0 +1,548 @@
+//! Monitors for the safety rules in docs/safety.md. They run on every write and after every simulated event, and report each
+//! violation once.
+
+mod backups;
+mod directories;
+mod quorum;
+mod rows;
+mod separation;
+mod shutdown;
+mod state;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use db_engine::cluster::Role;
+use serde_json::Value;
+pub use state::{Actor, SafetyMonitor};
+use tsinfra_model::backup::job::LABEL_BACKUP;
+use tsinfra_model::inventory::Inventory;
+use tsinfra_model::k8s::object::{
+    ANNOTATION_ONLINE_REVISIONS, ANNOTATION_PENDING_RESTART, Kind, LABEL_CLUSTER, LABEL_DOMAIN,
+    LABEL_FORCE_REMOVED, LABEL_STACK, LABEL_TIER, ObjectKey, annotation, at,
+};
+use tsinfra_model::lock::StackLock;
+use tsinfra_model::plan::actions::labels::Relabeling;
+use tsinfra_model::plan::step::Action;
+use tsinfra_model::stack::addresses::ResourceAddress;
+use tsinfra_model::stack::{Cluster as Declared, Reclaim, Stack};
+use tsinfra_planning::planner::facts::membership::residents::VACATING;
+use tsinfra_planning::survey::names::with_initial_names;
+
+use crate::rehearsal::monitors::queries::{
+    claim_of, cluster_sets, domain, holds_data, is_abandoned, is_decommissioned, is_force_removed,
+    is_member, is_orphaned, is_ready, is_unlisted, label, pods_of, replicas, restart_fields,
+    step_id_fragment, text,
+};
+use crate::sandbox::SimCluster;
+
+impl SafetyMonitor {
+    pub fn new(cluster: &SimCluster, stack: &Stack) -> Self {
+        let inventory = cluster.get(&Inventory::key(&stack.namespace, &stack.name));
+        let inventory = inventory.and_then(|inventory| Inventory::from_config_map(inventory).ok());
+        let index = inventory
+            .as_ref()
+            .map_or_else(|| with_initial_names(stack).names, |it| it.pools.clone());
+        let names = inventory
+            .map_or_else(|| with_initial_names(stack).renames, |inventory| inventory.names);
+        let retained = stack.storage.values().filter(|tier| tier.reclaim == Reclaim::Retain);
+        let retained: Vec<ResourceAddress> =
+            retained.map(|tier| ResourceAddress::tier(&tier.name)).collect();
+        let moved = stack.moved.iter().map(|it| &it.from);
+        let moved =
+            moved.filter(|from| stack.final_address(from).is_some_and(|to| retained.contains(&to)));
+        let original = retained.iter().map(|tier| names.original_address(tier));
+        let retained = retained.iter().chain(moved).cloned().chain(original);
+        let pools = stack.clusters.iter().flat_map(|(cluster, it)| {
+            it.pools.keys().map(move |pool| ResourceAddress::pool(cluster, pool))
+        });
+        let declared = pools.filter_map(|pool| match names.original_address(&pool) {
+            ResourceAddress::Pool(cluster, pool) => Some(index.set_name(&cluster, &pool)),
+            ResourceAddress::Tier(_) | ResourceAddress::Cluster(_) => None,
+        });
+        let has_control_pool =
+            |cluster: &&Declared| cluster.pools.values().any(|it| it.role == Role::Control);
+        let original = |it: &Declared| {
+            names.original_address(&ResourceAddress::cluster(&it.name)).name().to_owned()
+        };
+        let voting = stack.clusters.values().filter(has_control_pool).map(original);
+        let engines = stack.clusters.values().map(|it| (original(it), it.engine));
+        let prepared = stack.storage.values().filter(|tier| tier.prepare.is_some());
+        let mut rules = Self {
+            stack: stack.name.clone(),
+            names: index.clone(),
+            namespace: stack.namespace.clone(),
+            declared: declared.collect(),
+            with_control_pool: voting.collect(),
+            engines: engines.collect(),
+            separation: state::SeparationMonitor::new(stack, original),
+            retained_tiers: retained.map(|tier| tier.name().to_owned()).collect(),
+            prepared_tiers: prepared
+                .map(|tier| {
+                    names.original_address(&ResourceAddress::tier(&tier.name)).name().to_owned()
+                })
+                .collect(),
+            ..Self::default()
+        };
+        rules.track_foreign(cluster, |key| {
+            !matches!(key.kind, Kind::Node | Kind::Pod | Kind::PersistentVolume)
+        });
+        rules.track_bootstrapped(cluster);
+        rules.check_invariants(cluster);
+        rules
+    }
+
+    /// Records the selected objects that the stack does not own, so that any later change to them is a violation.
+    pub fn track_foreign(
+        &mut self,
+        cluster: &SimCluster,
+        is_selected: impl Fn(&ObjectKey) -> bool,
+    ) {
+        let foreign = cluster.objects.iter().filter(|(key, object)| {
+            is_selected(key)
+                && key.kind != Kind::Namespace
+                && !self.is_ours(&object.value)
+                && !backups::is_record(key, &object.value)
+        });
+        let foreign: Vec<(ObjectKey, Arc<Value>)> =
+            foreign.map(|(key, object)| (key.clone(), object.value.clone())).collect();
+        self.foreign.extend(foreign);
+    }
+
+    /// Checks a completed action against the safety rules. `cluster` is the state before the action.
+    pub fn check_action(&mut self, cluster: &SimCluster, actor: &Actor<'_>, action: &Action) {
+        let Some(object) = action.object() else { return };
+        let live = cluster.get(object);
+        if self.is_own_backup_job(live, action) {
+            return;
+        }
+        let foreign = live
+            .is_some_and(|live| !self.is_ours(live) && !self.is_bound_to_own_claim(cluster, live));
+        let creates_or_relabels = matches!(
+            action,
+            Action::Create { .. } | Action::Relabel { .. } | Action::TakeOver { .. }
+        );
+        // A provisioned volume has no labels, so only its `claimRef` shows its owner.
+        let is_rebound = matches!(action, Action::Reserve { .. })
+            && live.is_some_and(|live| text(live, "/spec/claimRef/namespace") == self.namespace);
+        if foreign && !creates_or_relabels && !is_rebound {
+            self.report(format!("rule 1: {object} is changed although the stack does not own it"));
+        }
+        if !matches!(object.kind, Kind::Namespace | Kind::Lease) {
+            self.check_lock_intent(cluster, actor, action);
+        }
+        self.check_row_safety(cluster, actor, action);
+        match action {
+            Action::Create { manifest, .. } => {
+                self.check_create(cluster, object);
+                self.check_volume_create(cluster, object, manifest);
+            }
+            Action::Update { manifest, .. } => self.check_update(cluster, actor, object, manifest),
+            Action::Delete { .. }
+            | Action::DeleteEmptySet { .. }
+            | Action::ForceDeletePod { .. } => {
+                self.check_delete(cluster, actor, object);
+            }
+            Action::Purge { claim, .. } => self.check_purge(cluster, actor, object, claim),
+            Action::Relabel { labels, .. } => self.check_relabel(live, object, labels),
+            Action::TakeOver { patch, .. } => {
+                self.bootstrapped.insert(label(patch, LABEL_CLUSTER).to_owned());
+                if live.is_some_and(|live| !["", &self.stack].contains(&label(live, LABEL_STACK))) {
+                    self.report(format!("rule 1: {object} of another stack is taken over"));
+                }
+                self.foreign.remove(object);
+            }
+            Action::ResumeJob { .. } => {
+                live.inspect(|job| self.check_wipe(cluster, actor, job));
+            }
+            Action::Orphan { .. } => self.check_orphan(cluster, object),
+            Action::Scale { to, .. } => self.check_scale(cluster, actor, object, u64::from(*to)),
+            Action::Execute { database, .. } => self.before_statement(cluster, database),
+            Action::Expand { .. }
+            | Action::Hold { .. }
+            | Action::SetReclaim { .. }
+            | Action::Reserve { .. }
+            | Action::Identify { .. }
+            | Action::DeleteCompletedJob { .. }
+            | Action::Restart { .. }
+            | Action::Backup(_)
+            | Action::Await => {}
+        }
+    }
+
+    /// Rule 1: a stack neither adopts another stack's objects nor releases objects that it does not own.
+    fn check_relabel(&mut self, live: Option<&Value>, object: &ObjectKey, labels: &Relabeling) {
+        let owner = live.map_or("", |live| label(live, LABEL_STACK)).to_owned();
+        let adopts = labels.get(LABEL_STACK).is_some_and(Option::is_some);
+        if !owner.is_empty() && owner != self.stack || owner.is_empty() && !adopts {
+            self.report(format!("rule 1: {object} of another owner is adopted or released"));
+        }
+    }
+
+    /// Rule 11: checks that the writer of the inventory held the lock. `cluster` is the state before the write.
+    pub fn check_inventory_write(&mut self, cluster: &SimCluster, actor: &Actor<'_>) {
+        let Some(holder) = actor.holder else { return };
+        let inventory = Inventory::key(&self.namespace, &self.stack);
+        self.check_lock_holder(cluster, (holder, actor.is_delayed), &inventory);
+    }
+
+    pub fn lock_written_ms(&self) -> u64 {
+        self.lock_written.1
+    }
+
+    /// Returns whether `holder` holds the lock. Reports a second write without the lock; see [`Self::check_lock_intent`].
+    fn check_lock_holder(
+        &mut self,
+        cluster: &SimCluster,
+        (holder, late): (&str, bool),
+        object: &ObjectKey,
+    ) -> bool {
+        let lease = cluster.get(&StackLock::key(&self.namespace, &self.stack));
+        let held = lease.map(|lease| text(lease, "/spec/holderIdentity")) == Some(holder);
+        if !held {
+            let count = self.unlocked_writes.entry((holder.to_owned(), late)).or_default();
+            *count += 1;
+            if *count > 1 {
+                self.report(format!("rule 11: {holder} writes {object} without holding the lock"));
+            }
+        }
+        held
+    }
+
+    /// Rule 11: only the lock holder writes, and it first records the step in the lock. One write without the lock is allowed,
+    /// because the lock can be lost just after the step was recorded.
+    fn check_lock_intent(&mut self, cluster: &SimCluster, actor: &Actor<'_>, action: &Action) {
+        let (Some(holder), Some(object)) = (actor.holder, action.object()) else { return };
+        if !self.check_lock_holder(cluster, (holder, actor.is_delayed), object) {
+            return;
+        }
+        let lease = cluster.get(&StackLock::key(&self.namespace, &self.stack));
+        let intent = actor.is_delayed
+            || lease.is_some_and(|lease| {
+                let annotations = lease["metadata"]["annotations"].to_string();
+                annotations.contains(&object.to_string())
+                    || annotations.contains(&step_id_fragment(action, object))
+                    || object.kind == Kind::PersistentVolume
+            });
+        if !intent {
+            self.report(format!("intent: {object} is written before the lock records the step"));
+        }
+    }
+
+    /// An object must be in the inventory before it is created.
+    fn check_create(&mut self, cluster: &SimCluster, object: &ObjectKey) {
+        if matches!(object.kind, Kind::Namespace | Kind::Job) || self.allows_missing_inventory {
+            return;
+        }
+        let inventory = cluster.get(&Inventory::key(&self.namespace, &self.stack));
+        let version =
+            inventory.map_or("", |inventory| text(inventory, "/metadata/resourceVersion"));
+        if self.cached_inventory.0 != version {
+            let read = inventory.and_then(|inventory| Inventory::from_config_map(inventory).ok());
+            self.cached_inventory = (version.to_owned(), read.map(Arc::new));
+        }
+        if !self
+            .cached_inventory
+            .1
+            .as_ref()
+            .is_some_and(|inventory| inventory.items.contains_key(object))
+        {
+            self.report(format!("intent: {object} is created before it is recorded in the state"));
+        }
+    }
+
+    fn check_update(
+        &mut self,
+        cluster: &SimCluster,
+        actor: &Actor<'_>,
+        object: &ObjectKey,
+        manifest: &Value,
+    ) {
+        let (Kind::StatefulSet, Some(live)) = (object.kind, cluster.get(object)) else { return };
+        self.check_scale(cluster, actor, object, replicas(manifest));
+        let image = |value: &Value| restart_fields(value);
+        if image(manifest) != image(live)
+            && annotation(manifest, ANNOTATION_PENDING_RESTART).is_none()
+            && annotation(manifest, ANNOTATION_ONLINE_REVISIONS).is_none()
+        {
+            self.check_restart(actor.last_observed.unwrap_or(cluster), object);
+        }
+    }
+
+    /// Rules 2 and 6: a StatefulSet scales in one member at a time, and only after that member is drained.
+    fn check_scale(
+        &mut self,
+        cluster: &SimCluster,
+        actor: &Actor<'_>,
+        object: &ObjectKey,
+        to: u64,
+    ) {
+        let Some(live) = cluster.get(object) else { return };
+        let (known, from) = (actor.last_observed.unwrap_or(cluster), replicas(live));
+        if from > to {
+            self.scaled_in.insert((object.clone(), to));
+        }
+        if self.check_shutdown(known, (object, live), to) {
+            return;
+        }
+        if from > to + 1 {
+            self.report(format!("rule 6: {object} is scaled in by more than one member at a time"));
+        }
+        if (to..from).any(|ordinal| is_member(known, object, ordinal)) {
+            self.report(format!("rule 2: {object} is scaled in before the member is drained"));
+        }
+    }
+
+    fn check_delete(&mut self, cluster: &SimCluster, actor: &Actor<'_>, object: &ObjectKey) {
+        let Some(live) = cluster.get(object) else { return };
+        match object.kind {
+            Kind::Namespace | Kind::Node => self.report(format!("rule 1: {object} is deleted")),
+            // Deleting an empty pool does not delete the cluster.
+            Kind::StatefulSet if replicas(live) == 0 && !actor.may_delete => {}
+            Kind::StatefulSet => {
+                let cluster_name = label(live, LABEL_CLUSTER).to_owned();
+                if !actor.may_delete {
+                    self.report(format!("rule 9: {object} is deleted without `--consent`"));
+                }
+                let data_left =
+                    cluster_sets(cluster, &self.names, object, &cluster_name).any(|(key, set)| {
+                        key != object
+                            && self.is_ours(set)
+                            && label(set, LABEL_CLUSTER) == cluster_name
+                            && domain(set) == "storing"
+                    });
+                if domain(live) == "control" && data_left {
+                    self.report(format!(
+                        "order: {object} is deleted before the storage members that depend on it"
+                    ));
+                }
+                self.deleting.insert(cluster_name);
+            }
+            Kind::PersistentVolumeClaim => self.check_claim_delete(cluster, actor, object, live),
+            Kind::Pod => {
+                let known = actor.last_observed.unwrap_or(cluster).get(object);
+                // Deleting a cluster also deletes its orphaned pods.
+                let world = actor.last_observed.unwrap_or(cluster);
+                // No StatefulSet would re-create the pod, and the database no longer lists it.
+                let is_removed = is_orphaned(live) && is_unlisted(world, object, live);
+                if self.has_incompatible_version(cluster, object, live) {
+                    self.full_restarts.insert(label(live, LABEL_CLUSTER).to_owned());
+                }
+                if actor.may_delete && is_orphaned(live) {
+                    self.deleting.insert(label(live, LABEL_CLUSTER).to_owned());
+                } else if known.is_some_and(is_ready) && !is_removed {
+                    self.check_ready_pod_delete(world, object, live);
+                }
+            }
+            Kind::PersistentVolume => {
+                let bound = text(live, "/status/phase") == "Bound";
+                let keeps = self.retained_tiers.contains(label(live, LABEL_TIER));
+                let is_cleared = actor.may_delete && directories::is_wiped(cluster, live);
+                if bound || keeps && holds_data(live) && !is_cleared {
+                    self.report(format!("rule 8: {object} is deleted although it holds data"));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Rule 4: orphaned pods are not re-created if they fail, so at most one control pool and one storage pool may have them.
+    fn check_orphan(&mut self, cluster: &SimCluster, object: &ObjectKey) {
+        let Some(live) = cluster.get(object) else { return };
+        // During a takeover, only the pods have the label.
+        let domain = |key: &ObjectKey, set: &Value| match domain(set) {
+            "" => pods_of(cluster, key)
+                .map(|pod| label(pod, LABEL_DOMAIN))
+                .max()
+                .unwrap_or("")
+                .to_owned(),
+            own => own.to_owned(),
+        };
+        let own_domain = domain(object, live);
+        let quorum = (label(live, LABEL_CLUSTER), own_domain.as_str());
+        let orphan = cluster.of_kind(Kind::Pod).find(|(_, pod)| {
+            self.is_ours(pod)
+                && (label(pod, LABEL_CLUSTER), label(pod, LABEL_DOMAIN)) == quorum
+                && at(pod, "/metadata/ownerReferences").is_none()
+        });
+        let terminating = cluster.of_kind(Kind::StatefulSet).find(|(key, set)| {
+            *key != object
+                && self.is_ours(set)
+                && (label(set, LABEL_CLUSTER), domain(key, set).as_str()) == quorum
+                && at(set, "/metadata/deletionTimestamp").is_some()
+        });
+        if let Some((other, _)) = orphan.or(terminating) {
+            self.report(format!(
+                "rule 4: {object} is deleted while {other} is orphaned or terminating"
+            ));
+        }
+    }
+
+    /// Rules 7, 8 and 9: a PVC is deleted only if no pod uses it, its StatefulSet or member was removed, and its volume's reclaim
+    /// policy is `Retain`.
+    fn check_claim_delete(
+        &mut self,
+        cluster: &SimCluster,
+        actor: &Actor<'_>,
+        claim: &ObjectKey,
+        live: &Value,
+    ) {
+        let known = actor.last_observed.unwrap_or(cluster);
+        let is_declared =
+            self.names.set_of_claim(claim).is_some_and(|set| self.declared.contains(&set.name));
+        let force_removed = is_force_removed(known, &self.names, claim);
+        let is_removed = is_decommissioned(known, &self.names, claim)
+            || force_removed
+            || !is_declared && is_abandoned(known, &self.names, claim);
+        if is_removed {
+            self.deletable_claims.insert(claim.clone());
+        }
+        if !actor.may_delete && !is_removed {
+            self.report(format!("rule 9: {claim} is deleted without `--consent`"));
+        }
+        // A claim's deletion has no precondition; the data on its volume is retained either way.
+        let world = if is_removed { actor.last_observed.unwrap_or(cluster) } else { cluster };
+        // The pod of a backup Job ends with its member's pod, and holds no data of its own.
+        let mut pods =
+            world.of_kind(Kind::Pod).filter(|(_, pod)| label(pod, LABEL_BACKUP).is_empty());
+        let user = pods.find(|(_, pod)| {
+            let volumes = at(pod, "/spec/volumes").and_then(Value::as_array);
+            volumes
+                .into_iter()
+                .flatten()
+                .any(|volume| text(volume, "/persistentVolumeClaim/claimName") == claim.name)
+        });
+        // A claim in use remains until its pod is deleted, and a force-removed member's pod is dead.
+        // A drained member's pod may still be ready, but the database no longer lists it.
+        let is_drained = force_removed && label(live, LABEL_FORCE_REMOVED) == VACATING;
+        let is_live =
+            |(_, pod): &(&ObjectKey, &Value)| !is_drained && (!force_removed || is_ready(pod));
+        if let Some((pod, _)) = user.filter(is_live) {
+            self.report(format!("rule 7: {claim} is deleted while {pod} uses it"));
+        }
+        let volume =
+            ObjectKey::cluster_scoped(Kind::PersistentVolume, text(live, "/spec/volumeName"));
+        let policy = cluster
+            .get(&volume)
+            .map(|volume| text(volume, "/spec/persistentVolumeReclaimPolicy").to_owned());
+        if policy.is_some_and(|policy| policy != "Retain") {
+            self.report(format!("rule 7: {claim} is deleted, but its volume is not retained"));
+        }
+    }
+
+    /// Rules 7 and 9: a volume's data is deleted only with consent, after its PVC is deleted and the volume is released.
+    fn check_purge(
+        &mut self,
+        cluster: &SimCluster,
+        actor: &Actor<'_>,
+        volume: &ObjectKey,
+        claim: &str,
+    ) {
+        let Some(live) = cluster.get(volume) else { return };
+        if !actor.may_delete
+            && !claim_of(live).is_some_and(|claim| self.deletable_claims.contains(&claim))
+        {
+            self.report(format!("rule 9: the data on {volume} is deleted without `--consent`"));
+        }
+        let bound = claim_of(live).and_then(|claim| cluster.get(&claim));
+        let alive = bound.is_some_and(|live| text(live, "/metadata/uid") == claim);
+        if alive || text(live, "/status/phase") != "Released" {
+            self.report(format!("rule 7: {volume} is deleted while its PVC may still be bound"));
+        }
+    }
+
+    /// Checks the safety rules that must hold at all times. Call this after every simulated event.
+    pub fn check_invariants(&mut self, cluster: &SimCluster) {
+        let changed: Vec<String> = self
+            .foreign
+            .iter()
+            .filter(|(key, before)| cluster.objects.get(key).map(|it| &it.value) != Some(*before))
+            .map(|(key, _)| format!("rule 1: {key} has changed although the stack does not own it"))
+            .collect();
+        self.violations.extend(changed);
+        self.track_lock_write(cluster);
+        self.check_idle_clusters(cluster);
+        let last_checked = self.checked_revision.replace(cluster.revision);
+        let has_changed =
+            |kinds: &[Kind]| last_checked.is_none_or(|then| cluster.last_change(kinds) > then);
+        if has_changed(&[Kind::PersistentVolumeClaim, Kind::PersistentVolume]) {
+            self.check_retained_claims(cluster);
+        }
+        if has_changed(&[Kind::Pod, Kind::PersistentVolume]) {
+            self.check_wiped_volumes_unbound(cluster);
+        }
+        if !self.ignores_member_counts && has_changed(&[Kind::Pod, Kind::StatefulSet]) {
+            self.check_drained_before_scale_in(cluster);
+            self.check_quorums(cluster);
+        }
+    }
+
+    pub(crate) fn track_lock_write(&mut self, cluster: &SimCluster) {
+        let lease = cluster.get(&StackLock::key(&self.namespace, &self.stack));
+        let version = lease.map(|lease| text(lease, "/metadata/resourceVersion"));
+        if version.is_some_and(|version| version != self.lock_written.0) {
+            self.lock_written = (version.unwrap_or_default().to_owned(), cluster.clock_ms);
+        }
+    }
+
+    /// Rule 8: PVCs in a `retain` tier are not deleted. A removed member's PVC may be deleted, but its volume must remain.
+    fn check_retained_claims(&mut self, cluster: &SimCluster) {
+        let volume_of =
+            |name: &str| cluster.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name));
+        let mut deleted = BTreeSet::new();
+        for (claim, (uid, volume)) in &self.retained_claims {
+            let live = cluster.get(claim).map(|live| text(live, "/metadata/uid"));
+            if live == Some(uid.as_str()) {
+                continue;
+            }
+            let stays = volume.is_empty() || volume_of(volume).is_some();
+            if stays && self.deletable_claims.contains(claim) {
+                deleted.insert(claim.clone());
+            } else {
+                self.violations.insert(format!(
+                    "rule 8: {claim} was deleted although its tier sets `reclaim = \"retain\"`"
+                ));
+            }
+        }
+        self.retained_claims.retain(|claim, _| !deleted.contains(claim));
+        for (key, claim) in cluster.of_kind(Kind::PersistentVolumeClaim) {
+            if !self.is_ours(claim) || !self.retained_tiers.contains(label(claim, LABEL_TIER)) {
+                continue;
+            }
+            let uid = text(claim, "/metadata/uid").to_owned();
+            let name = text(claim, "/spec/volumeName");
+            let kept = self.retained_claims.entry(key.clone()).or_insert((uid, String::new()));
+            name.clone_into(&mut kept.1);
+            if !name.is_empty() && volume_of(name).is_none() {
+                self.violations
+                    .insert(format!("rule 8: {key} lost a volume that must be retained"));
+            }
+        }
+    }
+
+    /// Rule 2: scaling in never removes a member that the database still lists.
+    fn check_drained_before_scale_in(&mut self, cluster: &SimCluster) {
+        let sets: BTreeMap<ObjectKey, u64> = cluster
+            .of_kind(Kind::StatefulSet)
+            .map(|(key, set)| (key.clone(), replicas(set)))
+            .collect();
+        for (key, now) in &sets {
+            let before = self.replicas.get(key).copied().unwrap_or_default();
+            let members = (*now..before).filter(|it| is_member(cluster, key, *it)).count();
+            if members > 0 && !self.scaled_in.contains(&(key.clone(), *now)) {
+                self.violations.insert(format!(
+                    "rule 2: scaling in {key} removes a member that the database still lists"
+                ));
+            }
+        }
+        // Keep the size of a StatefulSet that is being re-created around its pods.
+        self.replicas.retain(|key, _| pods_of(cluster, key).next().is_some());
+        self.replicas.extend(sets);
+    }
+
+    fn is_bound_to_own_claim(&self, cluster: &SimCluster, volume: &Value) -> bool {
+        let claim = at(volume, "/spec/claimRef/uid");
+        let bound = claim_of(volume).and_then(|claim| cluster.get(&claim));
+        bound.is_some_and(|live| self.is_ours(live) && at(live, "/metadata/uid") == claim)
+    }
+}

@@ -1,0 +1,152 @@
+//! One trial: a run with injected faults, then fault-free reruns until the plan is empty.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join;
+use tsinfra_model::k8s::object::{Kind, LABEL_STACK};
+use tsinfra_model::stack::Stack;
+use tsinfra_model::world::World as _;
+
+use super::actor::{ActorResult, DELIVERY_PAUSE, execute_plan, may_delete, plan_and_apply};
+pub use super::actor::{Executor, RealExecutor, Trial};
+use super::converge::converge;
+use super::faults::fault::Fault;
+use super::faults::faulty::FaultyWorld;
+use super::monitors::actor_monitor;
+use super::object_changes::ObjectChanges;
+use super::recording::Recording;
+use super::trial_context::TrialContext;
+pub use super::trial_report::{RERUNS_MAX, TrialReport};
+use crate::sandbox::SimCluster;
+
+/// Runs a trial deterministically.
+pub async fn run(base: &SimCluster, trial: &Trial<'_>, executor: &impl Executor) -> TrialReport {
+    let context = TrialContext { is_large: trial.is_large, ..TrialContext::new(base, trial.stack) };
+    run_in(&context, base, trial, executor).await
+}
+
+pub async fn run_and_record(base: &SimCluster, trial: &Trial<'_>) -> (TrialReport, Recording) {
+    let context = TrialContext { is_large: trial.is_large, ..TrialContext::new(base, trial.stack) };
+    let context = context.with_recording();
+    let report = run_in(&context, base, trial, &RealExecutor).await;
+    let mut recording = context.recorded_run.take().unwrap_or_default();
+    recording.report = Some(report.clone());
+    (report, recording)
+}
+
+async fn run_in(
+    context: &TrialContext,
+    base: &SimCluster,
+    trial: &Trial<'_>,
+    executor: &impl Executor,
+) -> TrialReport {
+    context.monitor.borrow_mut().allow_colocation(trial.consents);
+    let effects = faulty_run(context, trial, executor).await;
+    let harmless = context.harmless_fault_at.get().zip(trial.faults.values().next());
+    let known = harmless.and_then(|(effect, fault)| {
+        trial.recording?.report_for_harmless_fault(effect, "anna", *fault)
+    });
+    if let Some(known) = known {
+        return known;
+    }
+    let took = context.sandbox.elapsed();
+    let min_ready = context.monitor.borrow().min_ready();
+    context.sandbox.modify_cluster(SimCluster::clear_faults);
+    context.advance(DELIVERY_PAUSE);
+    let reruns = converge(context, trial, executor).await;
+    let is_undisturbed = !trial.faults.values().any(|fault| fault.is_interference());
+    if is_undisturbed {
+        let final_objects = context.sandbox.snapshot();
+        let violations = actor_monitor::check_final_inventory(
+            &final_objects,
+            &trial.stack.name,
+            &trial.stack.namespace,
+        );
+        violations
+            .into_iter()
+            .for_each(|violations| context.monitor.borrow_mut().report(violations));
+    }
+    let journal = context.journal.borrow().clone();
+    let violations = context.monitor.borrow().violations();
+    let final_objects = final_objects(&context.sandbox.snapshot(), trial.stack);
+    let crash = context.crash_snapshot.borrow();
+    let crash_changes =
+        crash.as_ref().map(|crash| ObjectChanges::between(base, crash, trial.stack));
+    let actions = context.actions.borrow().clone();
+    TrialReport {
+        violations,
+        effects,
+        reruns,
+        fixes: context.fixes.get(),
+        journal,
+        final_objects,
+        duration: took,
+        actions,
+        min_ready,
+        crash_changes,
+    }
+}
+
+/// Runs tsinfra with a trial's faults, plus a concurrent apply if a fault requires one. Returns the number of writes.
+async fn faulty_run(context: &TrialContext, trial: &Trial<'_>, executor: &impl Executor) -> usize {
+    let may_delete = may_delete(trial, &[]);
+    let anna = FaultyWorld::new(context, "anna", may_delete, trial.faults.clone())
+        .watched()
+        .replaying(trial.recording);
+    let ben = FaultyWorld::new(context, "ben", may_delete, BTreeMap::new());
+    let apply_first = async {
+        let end = anna.run_until_killed(apply_first(&anna, trial, executor)).await;
+        context.rival_may_start.set(true);
+        end
+    };
+    let rival = trial.faults.values().any(|fault| matches!(fault, Fault::Rival | Fault::Paused));
+    let second = async {
+        while rival && !context.rival_may_start.get() {
+            tokio::task::yield_now().await;
+        }
+        if rival {
+            drop(
+                ben.run_until_killed(plan_and_apply(&ben, trial, "ben", trial.consents, executor))
+                    .await,
+            );
+        }
+        context.rival_finished.set(true);
+    };
+    let (end, ()) = join(apply_first, second).await;
+    if let Some(Ok((plan, outcome))) = end
+        && trial.faults.is_empty()
+    {
+        if let Some(outcome) = outcome.filter(|outcome| !outcome.is_complete(&plan)) {
+            let why = outcome.reasons(&plan).join("; ");
+            context
+                .monitor
+                .borrow_mut()
+                .report(format!("the fault-free run does not complete: {why}"));
+        }
+        if let Some(recording) = context.recorded_run.borrow_mut().as_mut() {
+            recording.plan = Some(plan);
+        }
+    }
+    anna.effects()
+}
+
+/// Executes the plan of the recorded fault-free run, or a new plan if the trial has no recording.
+async fn apply_first(
+    world: &FaultyWorld<'_>,
+    trial: &Trial<'_>,
+    executor: &impl Executor,
+) -> ActorResult {
+    match trial.recording.and_then(|way| way.plan.as_ref()) {
+        Some(plan) => Ok(execute_plan(world, plan.clone(), "anna", executor).await),
+        None => plan_and_apply(world, trial, "anna", trial.consents, executor).await,
+    }
+}
+
+/// The stack's objects, except Leases, ConfigMaps and PersistentVolumes.
+pub fn final_objects(cluster: &SimCluster, stack: &Stack) -> BTreeSet<String> {
+    let ours = cluster.objects.iter().filter(|(key, object)| {
+        object.value["metadata"]["labels"][LABEL_STACK] == *stack.name
+            && !matches!(key.kind, Kind::Lease | Kind::ConfigMap | Kind::PersistentVolume)
+    });
+    ours.map(|(key, _)| key.to_string()).collect()
+}

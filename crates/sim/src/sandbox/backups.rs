@@ -1,0 +1,70 @@
+//! Simulated backups: serves the requests of backups and restores.
+//!
+//! A request takes effect at once, after the time of its transfer has passed. A killed process therefore leaves no partial transfer.
+
+pub(super) mod state;
+pub(super) mod workers;
+mod rows;
+mod restic;
+
+use std::time::Duration;
+
+use tsinfra_model::backup::request::{DataRequest, DataResponse};
+use tsinfra_model::observed::ReadScope;
+use tsinfra_model::world::World;
+
+use super::Sandbox;
+
+impl Sandbox {
+    /// Waits in `world` for as long as the request transfers files. `world` is this sandbox, or wraps it.
+    pub(crate) async fn transfer(&self, world: &dyn World, request: &DataRequest<'_>) {
+        let DataRequest::Worker(pod, command) = request else { return };
+        let time = restic::begin_transfer(&mut self.cluster.borrow_mut(), pod, command);
+        let end = self.elapsed() + time;
+        while self.elapsed() < end {
+            // A longer wait would keep the caller from sending its heartbeats.
+            let time = end.saturating_sub(self.elapsed()).min(Duration::from_secs(1));
+            world.wait_for_change(&ReadScope::default(), time).await;
+        }
+    }
+
+    /// Executes a request whose transfer is complete.
+    pub(crate) fn serve(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
+        let query = |scope, pod, statement| {
+            super::databases::query(&self.cluster.borrow(), scope, pod, statement)
+                .map(DataResponse::Query)
+        };
+        match *request {
+            DataRequest::Query(scope, statement) => return query(scope, None, statement),
+            DataRequest::Command(scope, pod, statement) => {
+                return query(scope, Some(pod), statement);
+            }
+            _ => {}
+        }
+        if self.is_read_only {
+            return Err("the sandbox was opened read-only".to_owned());
+        }
+        let mut cluster = self.cluster.borrow_mut();
+        let before = cluster.backups.clone();
+        let response = match *request {
+            DataRequest::Worker(pod, command) => {
+                restic::run(&mut cluster, pod, command).map(DataResponse::Worker)
+            }
+            DataRequest::Query(scope, _)
+            | DataRequest::Command(scope, ..)
+            | DataRequest::Definitions(scope)
+            | DataRequest::TimeBounds(scope, _)
+            | DataRequest::Fingerprint(scope, ..)
+            | DataRequest::Operate(scope, ..) => {
+                let view = self.views.view(&cluster, scope);
+                rows::serve(&mut cluster, (scope, &view), request)
+            }
+        };
+        let has_changed = cluster.backups != before || matches!(request, DataRequest::Operate(..));
+        drop(cluster);
+        if has_changed {
+            self.save_or_defer_error();
+        }
+        response
+    }
+}

@@ -1,0 +1,194 @@
+//! Simulates the commands of `worker.sh`, with the output and the exit codes of restic.
+
+use std::time::Duration;
+
+use db_engine::engine::CommandOutput;
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use tsinfra_model::backup::worker::{LOCKED, NO_REPOSITORY, WorkerCommand};
+use tsinfra_model::k8s::fields::hex;
+use tsinfra_model::k8s::object::ObjectKey;
+
+use super::state::{SimBackups, SimFiles, SimRepository, SimSnapshot, SimWorker, size};
+use crate::sandbox::cluster::SimCluster;
+
+const BYTES_PER_MS: u64 = 100 * 1024;
+
+/// The longest transfer. Each simulated second saves the sandbox file, so larger transfers get a higher rate.
+const TRANSFER_MAX_MS: u64 = 60_000;
+
+/// The age at which `restic unlock` removes the lock of another host.
+const STALE_LOCK_MS: u64 = 1_800_000;
+
+const UNREACHABLE: &str = "Fatal: dial tcp: connection refused (simulated failure)";
+const CORRUPT: &str = "Fatal: ciphertext verification failed (simulated failure)";
+
+/// An exit code, and the error output.
+type Failure = (i64, String);
+
+fn transfer_ms(bytes: u64) -> u64 {
+    (bytes / BYTES_PER_MS).min(TRANSFER_MAX_MS)
+}
+
+fn total(files: &SimFiles) -> u64 {
+    files.values().map(size).fold(0, u64::saturating_add)
+}
+
+/// Locks the repository if the command transfers files, and returns the duration of the transfer.
+pub(super) fn begin_transfer(
+    cluster: &mut SimCluster,
+    pod: &ObjectKey,
+    command: &WorkerCommand,
+) -> Duration {
+    if !matches!(command, WorkerCommand::Upload { .. } | WorkerCommand::Download { .. }) {
+        return Duration::ZERO;
+    }
+    let SimBackups { workers, repositories, staging, .. } = &mut *cluster.backups;
+    let Some(worker) = workers.get_mut(pod) else { return Duration::ZERO };
+    let Some(repository) = repositories.get_mut(&worker.repository) else { return Duration::ZERO };
+    let bytes = match command {
+        WorkerCommand::Download { snapshot, directory } => {
+            repository.snapshots.get(snapshot).and_then(|it| it.files.get(directory)).map(size)
+        }
+        _ => worker.staging.as_ref().and_then(|it| staging.get(it)).map(|it| total(&it.files)),
+    };
+    repository.locks.insert(worker.host.clone(), cluster.clock_ms);
+    worker.transfer = Some((cluster.clock_ms, bytes.unwrap_or(0)));
+    Duration::from_millis(transfer_ms(bytes.unwrap_or(0)))
+}
+
+/// Runs a command in a pod. Fails if the pod's script is not running.
+pub(super) fn run(
+    cluster: &mut SimCluster,
+    pod: &ObjectKey,
+    command: &WorkerCommand,
+) -> Result<CommandOutput, String> {
+    let now = cluster.clock_ms;
+    let worker = cluster.backups.workers.get_mut(pod).ok_or("the container is not running")?;
+    let result = if *command == WorkerCommand::Heartbeat {
+        worker.heartbeat_ms = now;
+        Ok(worker.transfer.map(|it| progress(it, now)).unwrap_or_default())
+    } else {
+        worker.transfer = None;
+        let (worker, uid) = (worker.clone(), cluster.next_uid());
+        execute(&mut cluster.backups, &worker, command, (now, &hex(&Sha256::digest(uid))))
+    };
+    Ok(match result {
+        Ok(stdout) => CommandOutput { exit_code: 0, stdout, stderr: String::new() },
+        Err((exit_code, stderr)) => CommandOutput { exit_code, stdout: String::new(), stderr },
+    })
+}
+
+fn progress((start_ms, bytes): (u64, u64), now: u64) -> String {
+    let (elapsed, duration) = (now.saturating_sub(start_ms), transfer_ms(bytes).max(1));
+    let done = (bytes / duration).saturating_mul(elapsed).min(bytes);
+    json!({ "bytes_done": done, "total_bytes": bytes, "seconds_elapsed": elapsed / 1000 })
+        .to_string()
+}
+
+/// `id` is the ID for a new snapshot.
+fn execute(
+    backups: &mut SimBackups,
+    worker: &SimWorker,
+    command: &WorkerCommand,
+    (now, id): (u64, &str),
+) -> Result<String, Failure> {
+    let key = worker.staging.clone().unwrap_or_default();
+    let mut staging = backups.staging.get(&key).cloned().unwrap_or_default();
+    let is_corrupt = backups.is_corrupt;
+    let missing = |id: &str| (1, format!("Fatal: no matching ID found for prefix \"{id}\""));
+    let mut output = String::new();
+    match command {
+        WorkerCommand::Heartbeat => {}
+        WorkerCommand::Marks => output.extend(staging.marks.iter().map(|it| format!("{it}\n"))),
+        WorkerCommand::Mark(name) => drop(staging.marks.insert(name.clone())),
+        WorkerCommand::Unmark => staging.marks.clear(),
+        WorkerCommand::Open { create } => {
+            let locks = &mut open(backups, worker, *create)?.locks;
+            locks.retain(|_, since| now < *since + STALE_LOCK_MS);
+        }
+        WorkerCommand::Snapshots => {
+            let snapshots = open(backups, worker, false)?.snapshots.iter();
+            let listed = snapshots.map(|(id, it)| json!({ "id": id, "tags": it.tags }));
+            output = listed.collect::<Value>().to_string();
+        }
+        WorkerCommand::Upload { tags, .. } => {
+            let files = std::mem::take(&mut staging.files);
+            let count: usize = files.values().map(|rows| rows.len()).sum();
+            let snapshot = SimSnapshot { tags: tags.clone(), files, document: String::new() };
+            output = format!("{count}\n{}", store(open(backups, worker, false)?, id, snapshot));
+        }
+        WorkerCommand::Write { tags, document } => {
+            let (tags, document) = (tags.clone(), document.clone());
+            let snapshot = SimSnapshot { tags, document, files: SimFiles::new() };
+            output = store(open(backups, worker, false)?, id, snapshot);
+        }
+        WorkerCommand::Download { snapshot, directory } => {
+            let stored = open(backups, worker, false)?.snapshots.get(snapshot);
+            let rows = stored.and_then(|it| it.files.get(directory));
+            let rows = rows.ok_or_else(|| missing(&format!("{snapshot}:files/{directory}")))?;
+            if is_corrupt && !rows.is_empty() {
+                return Err((1, CORRUPT.to_owned()));
+            }
+            staging.files = [(directory.clone(), rows.clone())].into();
+        }
+        WorkerCommand::Read { snapshot } => {
+            let stored = open(backups, worker, false)?.snapshots.get(snapshot);
+            output.clone_from(&stored.ok_or_else(|| missing(snapshot))?.document);
+        }
+        WorkerCommand::Forget { snapshots } => {
+            let repository = exclusive(open(backups, worker, false)?)?;
+            repository.snapshots.retain(|id, _| !snapshots.contains(id));
+        }
+        WorkerCommand::Prune => drop(exclusive(open(backups, worker, false)?)?),
+        WorkerCommand::Check => {
+            open(backups, worker, false)?;
+            if is_corrupt {
+                return Err((1, CORRUPT.to_owned()));
+            }
+        }
+    }
+    backups.staging.insert(key, staging);
+    backups.clean(None);
+    Ok(output)
+}
+
+/// Opens the worker's repository, and releases the lock that its host still holds.
+fn open<'a>(
+    backups: &'a mut SimBackups,
+    worker: &SimWorker,
+    create: bool,
+) -> Result<&'a mut SimRepository, Failure> {
+    if backups.is_unreachable {
+        return Err((1, UNREACHABLE.to_owned()));
+    }
+    if create {
+        backups.repositories.entry(worker.repository.clone()).or_default();
+    }
+    let missing = || (NO_REPOSITORY, "Fatal: repository does not exist".to_owned());
+    let repository = backups.repositories.get_mut(&worker.repository).ok_or_else(missing)?;
+    repository.locks.remove(&worker.host);
+    Ok(repository)
+}
+
+fn exclusive(repository: &mut SimRepository) -> Result<&mut SimRepository, Failure> {
+    match repository.locks.keys().next() {
+        Some(host) => Err((LOCKED, format!("repository is already locked by PID 7 on {host}"))),
+        None => Ok(repository),
+    }
+}
+
+/// Adds a snapshot, and returns restic's summary. A series that an earlier snapshot has adds no bytes.
+fn store(repository: &mut SimRepository, id: &str, snapshot: SimSnapshot) -> String {
+    let stored = || repository.snapshots.values().flat_map(|it| it.files.values());
+    let all = || snapshot.files.values().flatten();
+    let new = all().filter(|(name, series)| !stored().any(|it| it.get(*name) == Some(series)));
+    let summary = json!({
+        "snapshot_id": id,
+        "total_files_processed": all().count(),
+        "total_bytes_processed": total(&snapshot.files),
+        "data_added": new.fold(0, |sum: u64, (_, it)| sum.saturating_add(it.bytes)),
+    });
+    repository.snapshots.insert(id.to_owned(), snapshot);
+    summary.to_string()
+}

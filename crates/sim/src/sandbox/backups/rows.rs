@@ -1,0 +1,243 @@
+//! The contents of the simulated databases: definitions, fingerprints, exports and imports.
+//!
+//! Each data region that `tsinfra load` has filled holds one series. A definition only creates its database, with default options.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::backup::{
+    DatabaseDefinition, Definition, Definitions, ExportUnit, RestoreStage, SeriesDigest,
+    TableShape, TimeRange,
+};
+use db_engine::drivers::driver;
+use db_engine::engine::Topology;
+use db_engine::placement::layout::RegionKind;
+use tsinfra_model::backup::job::StagingVolume;
+use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::{DatabaseScope, DatabaseView};
+
+use super::state::{SimRows, SimSeries};
+use crate::sandbox::api_server::requests::pod_claims;
+use crate::sandbox::cluster::{EPOCH_SECONDS, SimCluster};
+use crate::sandbox::databases;
+use crate::sandbox::directories::claim_data_id;
+
+const TICKS_PER_SECOND: i64 = 1000;
+
+/// Loaded series cover this time before the start of the simulation: 52 weeks.
+const HISTORY_SECONDS: i64 = 52 * 7 * 86_400;
+
+/// The size of a TDengine vgroup without rows.
+const EMPTY_VGROUP_BYTES: u64 = 7 * 1024;
+
+/// The database of the loaded rows, if the cluster has no other (KaiwuDB).
+const DEFAULT_DATABASE: &str = "defaultdb";
+
+pub(super) fn serve(
+    cluster: &mut SimCluster,
+    (scope, view): (&DatabaseScope, &DatabaseView),
+    request: &DataRequest<'_>,
+) -> Result<DataResponse, String> {
+    if let DataRequest::Operate(_, member, DataOperation::Clean) = request {
+        let staging = staging(cluster, scope, member)?;
+        cluster.backups.clean(Some(&staging));
+        return Ok(DataResponse::Operate);
+    }
+    let topology = match view {
+        DatabaseView::Available(topology) => topology,
+        DatabaseView::Unreachable { why } => return Err(why.to_string()),
+        _ => return Err("no member is ready".to_owned()),
+    };
+    let key = format!("{}/{}/{}", scope.namespace, scope.cluster, topology.cluster_id);
+    if !cluster.backups.rows.contains_key(&key) {
+        let loaded = derive(cluster, scope, topology)?;
+        if !loaded.is_empty() {
+            cluster.backups.rows.insert(key.clone(), loaded);
+        }
+    }
+    let stored = cluster.backups.rows.get(&key);
+    let rows = |name: &str| stored.and_then(|it| it.get(name)).into_iter().flatten();
+    Ok(match *request {
+        DataRequest::TimeBounds(_, database) => {
+            let start = rows(&database.name).map(|(_, it)| it.start * TICKS_PER_SECOND).min();
+            let end = rows(&database.name).map(|(_, it)| it.end * TICKS_PER_SECOND).max();
+            DataResponse::TimeBounds(start.zip(end).map(|(start, end)| TimeRange { start, end }))
+        }
+        DataRequest::Fingerprint(_, database, range) => {
+            let all = rows(&database.name);
+            let all = all.filter_map(|(name, it)| Some((name.clone(), digest(it, range)?)));
+            DataResponse::Fingerprint(all.collect())
+        }
+        DataRequest::Operate(_, member, operation) => {
+            operate(cluster, (scope, topology, &key), member, operation)?;
+            DataResponse::Operate
+        }
+        DataRequest::Definitions(_)
+        | DataRequest::Query(..)
+        | DataRequest::Command(..)
+        | DataRequest::Worker(..) => {
+            let names = &listed(topology) | &stored.into_iter().flat_map(|it| it.keys()).collect();
+            let databases = names.into_iter().map(|name| definition(name, topology)).collect();
+            DataResponse::Definitions(Definitions { databases, ..Definitions::default() })
+        }
+    })
+}
+
+fn listed(topology: &Topology) -> BTreeSet<&String> {
+    topology.databases.keys().chain(topology.database_options.keys()).collect()
+}
+
+/// Returns a series for each data region. KaiwuDB's ranges belong to no database, and are assigned to the databases in turn.
+fn derive(
+    cluster: &SimCluster,
+    scope: &DatabaseScope,
+    topology: &Topology,
+) -> Result<BTreeMap<String, SimRows>, String> {
+    let mut all: BTreeMap<String, SimRows> = BTreeMap::new();
+    let mut add = |database: &str, id: i64, bytes: u64| {
+        let (start, end) = (EPOCH_SECONDS - HISTORY_SECONDS, EPOCH_SECONDS);
+        let series = SimSeries { start, end, value: id, bytes };
+        all.entry(database.to_owned()).or_default().insert(format!("sensor{id}"), series);
+    };
+    let sim = cluster.databases.get(&format!("{}/{}", scope.namespace, scope.cluster));
+    if let Some((count, bytes)) = sim.and_then(|it| it.loaded_ranges()) {
+        let mut in_turn = topology.databases.keys().cycle();
+        for id in 0..count.cast_signed() {
+            add(in_turn.next().map_or(DEFAULT_DATABASE, |it| it), id, bytes);
+        }
+        return Ok(all);
+    }
+    let map = databases::query_replica_map(cluster, scope, topology)?;
+    for (index, id) in map.layout.groups().zip(&map.groups) {
+        let (group, sizes) = (map.layout.group(index), map.layout.all_bytes());
+        let bytes = map.layout.replicas(index).map(|it| sizes[it]).max().unwrap_or(0);
+        // IoTDB has no empty data regions, but its older releases report no sizes.
+        let is_filled = topology.databases.is_empty() || bytes > EMPTY_VGROUP_BYTES;
+        if group.kind == RegionKind::Data && is_filled {
+            add(&map.databases[group.database as usize], *id, bytes);
+        }
+    }
+    Ok(all)
+}
+
+/// The text of the only definition is the number of region groups.
+fn definition(name: &str, topology: &Topology) -> DatabaseDefinition {
+    let groups = topology.databases.get(name).map_or(0, |it| it.groups).to_string();
+    let time_column = Some("time".to_owned());
+    DatabaseDefinition {
+        name: name.to_owned(),
+        ticks_per_second: TICKS_PER_SECOND,
+        retention_seconds: None,
+        tables: vec![TableShape { name: "sensors".to_owned(), time_column, columns: Vec::new() }],
+        definitions: vec![Definition::new("database", RestoreStage::BeforeRows, groups)],
+    }
+}
+
+/// Returns the first second in a range, and the first second after it.
+fn seconds(range: TimeRange) -> [i64; 2] {
+    [range.start, range.end]
+        .map(|it| it.saturating_add(TICKS_PER_SECOND - 1).div_euclid(TICKS_PER_SECOND))
+}
+
+fn digest(series: &SimSeries, range: TimeRange) -> Option<SeriesDigest> {
+    let [start, end] = seconds(range);
+    let count = end.min(series.end) - start.max(series.start);
+    let aggregates = vec![Some(series.value as f64)];
+    (count > 0).then(|| SeriesDigest { count: count.unsigned_abs(), aggregates })
+}
+
+/// Returns the key of a running member's staging directory.
+fn staging(
+    cluster: &SimCluster,
+    scope: &DatabaseScope,
+    member: &MemberHandle,
+) -> Result<String, String> {
+    let find = || {
+        let pod = cluster.get(&member.pod).filter(|_| cluster.is_serving(&member.pod))?;
+        let directory = driver(scope.engine).info().backups.map(|it| it.staging_directory());
+        let claim = match directory.and_then(|it| StagingVolume::find(pod, it)) {
+            Some(it) => {
+                ObjectKey::namespaced(Kind::PersistentVolumeClaim, &scope.namespace, it.claim)
+            }
+            None => pod_claims(&member.pod, pod).into_iter().next()?,
+        };
+        claim_data_id(cluster, pod, &claim)
+    };
+    find().ok_or_else(|| format!("{} is not running", member.pod.name))
+}
+
+fn operate(
+    cluster: &mut SimCluster,
+    (scope, topology, key): (&DatabaseScope, &Topology, &str),
+    member: &MemberHandle,
+    operation: DataOperation<'_>,
+) -> Result<(), String> {
+    let staging = staging(cluster, scope, member)?;
+    let name = format!("{}/{}", scope.namespace, scope.cluster);
+    let sim = cluster.databases.get_mut(&name).ok_or("the database is not running")?;
+    let backups = &mut *cluster.backups;
+    match operation {
+        DataOperation::Export(units, _) => {
+            let export = |unit: &ExportUnit| {
+                let rows = backups.rows.get(key).and_then(|it| it.get(&unit.database));
+                (unit.directory.clone(), share(rows.unwrap_or(&SimRows::new()), unit, topology))
+            };
+            let files: Vec<_> = units.iter().map(export).collect();
+            backups.staging.entry(staging).or_default().files.extend(files);
+        }
+        DataOperation::Define { database, definitions: [definition] } if !database.is_empty() => {
+            let groups = definition.statement("", "").text.parse().unwrap_or_default();
+            sim.restore_database(database, groups)?;
+            // Without this entry, the empty regions of the new database would count as loaded.
+            let rows = backups.rows.entry(key.to_owned()).or_default();
+            rows.entry(database.to_owned()).or_default();
+            cluster.revision += 1;
+        }
+        DataOperation::Import(unit, target) => {
+            let file = backups.staging.get(&staging).and_then(|it| it.files.get(&unit.directory));
+            let file = file.ok_or_else(|| format!("files/{} does not exist", unit.directory))?;
+            let rows = backups.rows.entry(key.to_owned()).or_default();
+            let rows = rows.entry(target.name.clone()).or_default();
+            for (name, series) in file {
+                if !rows.contains_key(name) {
+                    sim.restore_region(&target.name, series.bytes)?;
+                }
+                rows.insert(name.clone(), series.clone());
+            }
+            cluster.revision += 1;
+        }
+        DataOperation::DeleteRows(database, range) => {
+            let rows = backups.rows.get_mut(key).and_then(|it| it.get_mut(&database.name));
+            rows.into_iter().for_each(|rows| rows.retain(|_, it| trim(it, range)));
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Returns the rows of a unit. If its directory is the ID of a region, the database's series are divided among its regions.
+fn share(rows: &SimRows, unit: &ExportUnit, topology: &Topology) -> SimRows {
+    let regions = topology.replicas.iter().flat_map(|map| {
+        let all = map.layout.groups().map(|it| map.layout.group(it)).zip(&map.groups);
+        all.filter(|(it, _)| {
+            it.kind == RegionKind::Data && map.databases[it.database as usize] == unit.database
+        })
+    });
+    let regions: Vec<String> = regions.map(|(_, id)| id.to_string()).collect();
+    let (first, step) = regions
+        .iter()
+        .position(|it| *it == unit.directory)
+        .map_or((0, 1), |at| (at, regions.len()));
+    rows.clone().into_iter().skip(first).step_by(step).collect()
+}
+
+/// Deletes a range at either end of a series, and returns true if rows remain.
+fn trim(series: &mut SimSeries, range: TimeRange) -> bool {
+    let [start, end] = seconds(range);
+    if start <= series.start {
+        series.start = series.start.max(end);
+    } else if end >= series.end {
+        series.end = series.end.min(start);
+    }
+    series.start < series.end
+}

@@ -1,0 +1,90 @@
+//! The simulated repositories, staging directories and rows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use tsinfra_model::k8s::object::ObjectKey;
+
+/// The series of one database or one file, by name.
+pub(crate) type SimRows = BTreeMap<String, SimSeries>;
+
+/// The files of a staging directory or a snapshot, by the directory of their export unit.
+pub(crate) type SimFiles = BTreeMap<String, SimRows>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SimBackups {
+    /// The repositories, by location or by the UID of their PVC.
+    pub repositories: BTreeMap<String, SimRepository>,
+    /// The staging directories, by the ID of their volume's data.
+    pub staging: BTreeMap<String, SimStaging>,
+    /// The rows of each database, by `namespace/cluster/ID` and database name. The first backup derives them from the regions.
+    pub rows: BTreeMap<String, BTreeMap<String, SimRows>>,
+    /// The running pods of backup Jobs.
+    pub(super) workers: BTreeMap<ObjectKey, SimWorker>,
+    /// An injected fault: no repository responds.
+    pub is_unreachable: bool,
+    /// An injected fault: the files in every repository fail their checksums.
+    pub is_corrupt: bool,
+}
+
+/// A series with one value per second.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SimSeries {
+    /// The first timestamp, in Unix seconds.
+    pub start: i64,
+    /// The first timestamp after the series.
+    pub end: i64,
+    /// The value of every row.
+    pub value: i64,
+    pub bytes: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SimRepository {
+    pub snapshots: BTreeMap<String, SimSnapshot>,
+    /// The virtual time of each lock in milliseconds, by host name.
+    pub locks: BTreeMap<String, u64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SimSnapshot {
+    pub tags: Vec<String>,
+    pub files: SimFiles,
+    /// The document in Base64, or an empty string.
+    pub document: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SimStaging {
+    pub files: SimFiles,
+    pub marks: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SimWorker {
+    pub(super) host: String,
+    pub(super) repository: String,
+    /// The key of the staging directory, if the pod mounts a member's volume.
+    pub(super) staging: Option<String>,
+    pub(super) heartbeat_ms: u64,
+    /// The start of the running transfer in milliseconds, and its size in bytes.
+    pub(super) transfer: Option<(u64, u64)>,
+}
+
+impl SimBackups {
+    pub(in crate::sandbox) fn is_unused(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(super) fn clean(&mut self, staging: Option<&String>) {
+        if let Some(staging) = staging.and_then(|it| self.staging.get_mut(it)) {
+            staging.files.clear();
+        }
+        self.staging.retain(|_, it| *it != SimStaging::default());
+    }
+}
+
+pub(super) fn size(rows: &SimRows) -> u64 {
+    rows.values().fold(0, |sum, it| sum.saturating_add(it.bytes))
+}

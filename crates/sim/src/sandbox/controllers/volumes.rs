@@ -1,0 +1,404 @@
+//! Simulated PVCs and volumes: matching, binding, provisioning, release, reclaim and expansion.
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use tsinfra_model::k8s::object::{Kind, NO_PROVISIONER, ObjectKey};
+use tsinfra_model::stack::quantity::parse_milli;
+
+use crate::sandbox::api_server::requests::pod_claims;
+use crate::sandbox::api_server::selectors::matches_node_selector;
+use crate::sandbox::cluster::{SimCluster, is_terminating, uid};
+use crate::sandbox::controllers::free_volumes::{FreeVolumes, is_free, pinned_host};
+use crate::sandbox::controllers::stateful_sets::CONTROLLER_MANAGER;
+use crate::sandbox::controllers::zones;
+use crate::sandbox::values::{at, list, put, text};
+
+const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
+
+/// The volume that an unbound PVC would get if its pod were scheduled on a given node.
+pub(crate) struct ClaimBinding {
+    claim: ObjectKey,
+    /// The volume to bind, or `None` to provision one.
+    volume: Option<ObjectKey>,
+}
+
+/// Returns the bindings that satisfy a pod's PVCs on a node, or the scheduler's reason for rejecting the node.
+pub(crate) fn find_bindings(
+    cluster: &SimCluster,
+    free: &FreeVolumes,
+    (pod_key, pod): (&ObjectKey, &Value),
+    node: &Value,
+) -> Result<Vec<ClaimBinding>, &'static str> {
+    let mut bindings: Vec<ClaimBinding> = Vec::new();
+    for claim_key in pod_claims(pod_key, pod) {
+        let Some(claim) = cluster.get(&claim_key) else { continue };
+        let bound_to = text(claim, "/spec/volumeName");
+        if !bound_to.is_empty() {
+            let volume = cluster.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, bound_to));
+            if !volume.is_some_and(|volume| is_reachable_from(volume, node)) {
+                return Err("node(s) didn't match PersistentVolume's node affinity");
+            }
+            continue;
+        }
+        let provisioned = storage_class(cluster, claim)
+            .is_some_and(|class| text(class, "/provisioner") != NO_PROVISIONER);
+        let reserved: Vec<&ObjectKey> =
+            bindings.iter().filter_map(|one| one.volume.as_ref()).collect();
+        let volume = find_volume(cluster, free, (&claim_key, claim), Some(node), &reserved);
+        if volume.is_none() && provisioned && cluster.faults.storage_stalls(cluster.clock_ms) {
+            return Err("node(s) did not have enough free storage");
+        }
+        if volume.is_none() && !provisioned {
+            return Err("node(s) didn't find available persistent volumes to bind");
+        }
+        bindings.push(ClaimBinding { claim: claim_key, volume });
+    }
+    Ok(bindings)
+}
+
+/// Returns the host that one of a pod's bound volumes is tied to.
+pub(crate) fn bound_host<'a>(
+    cluster: &'a SimCluster,
+    pod_key: &ObjectKey,
+    pod: &Value,
+) -> Option<&'a str> {
+    pod_claims(pod_key, pod).iter().find_map(|claim| {
+        let volume = text(cluster.get(claim)?, "/spec/volumeName");
+        pinned_host(cluster.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, volume))?)
+    })
+}
+
+/// Returns one of a pod's PVCs that is unbound and has a StorageClass without a provisioner.
+pub(crate) fn static_claim<'a>(
+    cluster: &'a SimCluster,
+    pod_key: &ObjectKey,
+    pod: &Value,
+) -> Option<&'a Value> {
+    pod_claims(pod_key, pod).iter().filter_map(|key| cluster.get(key)).find(|claim| {
+        text(claim, "/spec/volumeName").is_empty()
+            && storage_class(cluster, claim)
+                .is_some_and(|class| text(class, "/provisioner") == NO_PROVISIONER)
+    })
+}
+
+/// Returns the scheduler's message if a pod's PVCs rule out every node.
+pub(crate) fn unschedulable_reason(
+    cluster: &SimCluster,
+    pod_key: &ObjectKey,
+    pod: &Value,
+) -> Option<String> {
+    for key in pod_claims(pod_key, pod) {
+        let Some(claim) = cluster.get(&key) else {
+            return Some(format!("persistentvolumeclaim \"{}\" not found.", key.name));
+        };
+        if is_terminating(claim) {
+            return Some(format!("persistentvolumeclaim \"{}\" is being deleted.", key.name));
+        }
+        if !text(claim, "/spec/volumeName").is_empty() {
+            continue;
+        }
+        let name = text(claim, "/spec/storageClassName");
+        match storage_class(cluster, claim) {
+            None if !name.is_empty() => {
+                return Some(format!("storageclass.storage.k8s.io \"{name}\" not found."));
+            }
+            Some(class) if text(class, "/volumeBindingMode") == "WaitForFirstConsumer" => {}
+            _ => return Some("pod has unbound immediate PersistentVolumeClaims.".to_owned()),
+        }
+    }
+    None
+}
+
+/// Performs the bindings from [`find_bindings`] for a pod that is scheduled on `node`.
+pub(crate) fn bind_all(cluster: &mut SimCluster, bindings: Vec<ClaimBinding>, node: &str) {
+    for ClaimBinding { claim, volume } in bindings {
+        cluster.modify("kube-scheduler", &claim, |claim| {
+            let path = ["metadata", "annotations", "volume.kubernetes.io/selected-node"];
+            put(claim, &path, json!(node));
+        });
+        let volume = volume.or_else(|| provision(cluster, &claim, zones::zone_of(cluster, node)));
+        if let Some(volume) = volume {
+            bind(cluster, &claim, &volume);
+        }
+    }
+}
+
+fn storage_class<'a>(cluster: &'a SimCluster, claim: &Value) -> Option<&'a Value> {
+    let name = text(claim, "/spec/storageClassName");
+    cluster.get(&ObjectKey::cluster_scoped(Kind::StorageClass, name))
+}
+
+fn is_reachable_from(volume: &Value, node: &Value) -> bool {
+    let required = at(volume, "/spec/nodeAffinity/required");
+    required.is_null() || matches_node_selector(required, node)
+}
+
+fn capacity(volume: &Value) -> Option<i128> {
+    parse_milli(text(volume, "/spec/capacity/storage"))
+}
+
+/// Returns the smallest unbound volume that satisfies a PVC.
+fn find_volume(
+    cluster: &SimCluster,
+    free: &FreeVolumes,
+    (claim_key, claim): (&ObjectKey, &Value),
+    node: Option<&Value>,
+    reserved: &[&ObjectKey],
+) -> Option<ObjectKey> {
+    let requested_size = parse_milli(text(claim, "/spec/resources/requests/storage"));
+    let same = |volume: &Value, field: &str| {
+        let pointer = format!("/spec/{field}");
+        text(volume, &pointer) == text(claim, &pointer)
+    };
+    let modes = list(claim, "/spec/accessModes");
+    let volumes =
+        free.candidates(claim, node).into_iter().filter_map(|key| Some((key, cluster.get(key)?)));
+    let candidates = volumes.filter(|(key, volume)| {
+        !reserved.contains(key)
+            && !is_terminating(volume)
+            && is_free_for(volume, claim_key)
+            && same(volume, "storageClassName")
+            && same(volume, "volumeMode")
+            && capacity(volume) >= requested_size
+            && modes.iter().all(|mode| list(volume, "/spec/accessModes").contains(mode))
+            && node.is_none_or(|node| is_reachable_from(volume, node))
+    });
+    let best = candidates.min_by_key(|(key, volume)| (capacity(volume), *key));
+    best.map(|(key, _)| key.clone())
+}
+
+/// Returns whether a volume is unbound, and either unreserved or reserved for this PVC.
+fn is_free_for(volume: &Value, claim: &ObjectKey) -> bool {
+    let owner = at(volume, "/spec/claimRef");
+    is_free(volume)
+        && (owner.is_null()
+            || text(owner, "/uid").is_empty()
+                && text(owner, "/name") == claim.name
+                && Some(text(owner, "/namespace")) == claim.namespace.as_deref())
+}
+
+fn provision(
+    cluster: &mut SimCluster,
+    claim_key: &ObjectKey,
+    zone: Option<String>,
+) -> Option<ObjectKey> {
+    let claim = cluster.get(claim_key)?.clone();
+    let class = storage_class(cluster, &claim)?;
+    let provisioner = text(class, "/provisioner").to_owned();
+    let name = format!("pvc-{}", uid(&claim));
+    let mut value = json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolume",
+        "metadata": {
+            "name": name,
+            "annotations": { PROVISIONED_BY: provisioner },
+            "finalizers": ["kubernetes.io/pv-protection"],
+        },
+        "spec": {
+            "accessModes": at(&claim, "/spec/accessModes"),
+            "capacity": { "storage": at(&claim, "/spec/resources/requests/storage") },
+            "csi": { "driver": provisioner, "volumeHandle": name },
+            "persistentVolumeReclaimPolicy": at(class, "/reclaimPolicy"),
+            "storageClassName": at(&claim, "/spec/storageClassName"),
+            "volumeMode": at(&claim, "/spec/volumeMode"),
+        },
+        "status": { "phase": "Pending" },
+    });
+    if let Some(zone) = zone {
+        value["spec"]["nodeAffinity"] = zones::volume_affinity(&zone);
+    }
+    let key = ObjectKey::cluster_scoped(Kind::PersistentVolume, name);
+    cluster.insert(&key, value, "csi-provisioner");
+    Some(key)
+}
+
+fn bind(cluster: &mut SimCluster, claim_key: &ObjectKey, volume_key: &ObjectKey) {
+    let Some(claim) = cluster.get(claim_key).cloned() else { return };
+    let Some(volume) = cluster.get(volume_key).cloned() else { return };
+    cluster.modify(CONTROLLER_MANAGER, volume_key, |volume| {
+        let owner = json!({
+            "apiVersion": "v1", "kind": "PersistentVolumeClaim", "name": claim_key.name,
+            "namespace": claim_key.namespace, "uid": uid(&claim),
+            "resourceVersion": at(&claim, "/metadata/resourceVersion"),
+        });
+        put(volume, &["spec", "claimRef"], owner);
+        put(
+            volume,
+            &["metadata", "annotations", "pv.kubernetes.io/bound-by-controller"],
+            json!("yes"),
+        );
+        put(volume, &["status", "phase"], json!("Bound"));
+    });
+    cluster.modify(CONTROLLER_MANAGER, claim_key, |claim| {
+        put(claim, &["spec", "volumeName"], json!(volume_key.name));
+        put(claim, &["metadata", "annotations", "pv.kubernetes.io/bind-completed"], json!("yes"));
+        put(
+            claim,
+            &["metadata", "annotations", "pv.kubernetes.io/bound-by-controller"],
+            json!("yes"),
+        );
+        let status = json!({
+            "phase": "Bound",
+            "accessModes": at(&volume, "/spec/accessModes"),
+            "capacity": at(&volume, "/spec/capacity"),
+        });
+        put(claim, &["status"], status);
+    });
+}
+
+pub(crate) fn reconcile_volumes(cluster: &mut SimCluster) {
+    for key in cluster.keys_of(Kind::PersistentVolume) {
+        reconcile_volume(cluster, &key);
+    }
+}
+
+pub(crate) fn reconcile_claims(cluster: &mut SimCluster) {
+    let users = ClaimUsers::default();
+    for key in cluster.keys_of(Kind::PersistentVolumeClaim) {
+        reconcile_claim(cluster, &key, &users);
+    }
+}
+
+/// For each PVC, the nodes of the pods that use it. Computed lazily, and at most once per controller pass.
+#[derive(Default)]
+struct ClaimUsers(OnceCell<BTreeMap<ObjectKey, Vec<String>>>);
+
+impl ClaimUsers {
+    fn nodes(&self, cluster: &SimCluster, claim: &ObjectKey) -> &[String] {
+        let all = self.0.get_or_init(|| {
+            let mut all: BTreeMap<ObjectKey, Vec<String>> = BTreeMap::new();
+            for (key, pod) in cluster.of_kind(Kind::Pod) {
+                let node = text(pod, "/spec/nodeName");
+                for claim in pod_claims(key, pod).into_iter().filter(|_| !node.is_empty()) {
+                    all.entry(claim).or_default().push(node.to_owned());
+                }
+            }
+            all
+        });
+        all.get(claim).map_or(&[], Vec::as_slice)
+    }
+}
+
+fn reconcile_claim(cluster: &mut SimCluster, key: &ObjectKey, users: &ClaimUsers) {
+    let Some(live) = cluster.get_shared(key) else { return };
+    let claim = &live.value;
+    if is_terminating(claim) {
+        // pvc-protection: a PVC in use remains until its pod is deleted. Unscheduled pods do not count.
+        if users.nodes(cluster, key).is_empty() {
+            cluster.remove(key);
+        }
+        return;
+    }
+    let capacity = text(claim, "/status/capacity/storage");
+    if !capacity.is_empty() && capacity == text(claim, "/spec/resources/requests/storage") {
+        return;
+    }
+    // A PVC that names its volume binds without waiting for a pod.
+    let named = ObjectKey::cluster_scoped(Kind::PersistentVolume, text(claim, "/spec/volumeName"));
+    if capacity.is_empty() && cluster.get(&named).is_some_and(|volume| is_free_for(volume, key)) {
+        bind(cluster, key, &named);
+        return;
+    }
+    let Some(class) = storage_class(cluster, claim) else { return };
+    let immediate = text(class, "/volumeBindingMode") == "Immediate";
+    let is_static = text(class, "/provisioner") == NO_PROVISIONER;
+    if text(claim, "/spec/volumeName").is_empty() {
+        if immediate {
+            let found = find_volume(cluster, &FreeVolumes::new(cluster), (key, claim), None, &[]);
+            let found =
+                found.or_else(|| if is_static { None } else { provision(cluster, key, None) });
+            if let Some(volume) = found {
+                bind(cluster, key, &volume);
+            }
+        }
+        return;
+    }
+    // A static volume is never expanded, although the API server accepts the request.
+    if !is_static {
+        expand(cluster, key, claim, users);
+    }
+}
+
+/// Expands a PVC's volume, and then its file system once a pod mounts it, as external-resizer and the kubelet do. The volume does
+/// not grow during an injected storage stall.
+fn expand(cluster: &mut SimCluster, key: &ObjectKey, claim: &Value, users: &ClaimUsers) {
+    let requested_size = at(claim, "/spec/resources/requests/storage").clone();
+    let requested = parse_milli(requested_size.as_str().unwrap_or_default());
+    if requested <= parse_milli(text(claim, "/status/capacity/storage")) {
+        return;
+    }
+    let name = ObjectKey::cluster_scoped(Kind::PersistentVolume, text(claim, "/spec/volumeName"));
+    let Some(volume) = cluster.get(&name) else { return };
+    if capacity(volume) < requested {
+        if cluster.faults.storage_stalls(cluster.clock_ms) {
+            cluster.warn(key, "VolumeResizeFailed", "the storage has no room to grow a volume");
+            return;
+        }
+        cluster.modify("csi-resizer", &name, |volume| {
+            put(volume, &["spec", "capacity", "storage"], requested_size);
+        });
+        let pending = json!([{
+            "type": "FileSystemResizePending", "status": "True",
+            "message": "Waiting for user to (re-)start a pod to finish file system resize of volume on node.",
+        }]);
+        cluster.set_status(key, &["conditions"], pending);
+    } else if is_mounted(cluster, users.nodes(cluster, key)) {
+        cluster.set_status(key, &["capacity", "storage"], requested_size);
+        cluster.set_status(key, &["conditions"], json!([]));
+    }
+}
+
+/// Returns whether any of the nodes that mount a volume is reachable.
+fn is_mounted(cluster: &SimCluster, nodes: &[String]) -> bool {
+    nodes.iter().any(|node| !cluster.faults.is_unreachable(node, cluster.clock_ms))
+}
+
+fn reconcile_volume(cluster: &mut SimCluster, key: &ObjectKey) {
+    let Some(live) = cluster.get_shared(key) else { return };
+    let volume = &live.value;
+    let phase = text(volume, "/status/phase");
+    let owner = text(volume, "/spec/claimRef/uid");
+    let (namespace, name) =
+        (text(volume, "/spec/claimRef/namespace"), text(volume, "/spec/claimRef/name"));
+    let claim = cluster.get(&ObjectKey::namespaced(Kind::PersistentVolumeClaim, namespace, name));
+    let claim_exists = !owner.is_empty() && claim.is_some_and(|claim| uid(claim) == owner);
+    if is_terminating(volume) && !claim_exists {
+        // pv-protection: a volume stays as long as a claim is bound to it.
+        cluster.remove(key);
+        return;
+    }
+    match phase {
+        "Pending" | "Released" | "Failed" if owner.is_empty() => {
+            cluster.set_status(key, &[], json!({ "phase": "Available" }));
+        }
+        "Bound" if !claim_exists => {
+            let status =
+                json!({ "phase": "Released", "lastPhaseTransitionTime": cluster.timestamp() });
+            cluster.set_status(key, &[], status);
+        }
+        "Released" | "Failed"
+            if text(volume, "/spec/persistentVolumeReclaimPolicy") == "Delete"
+                && volume.pointer("/spec/csi").is_some() =>
+        {
+            let blocker = cluster.faults.deletion_blocker(key, cluster.clock_ms);
+            match blocker.map(|message| message.map(str::to_owned)) {
+                None => cluster.remove(key),
+                Some(Some(message)) if phase == "Released" => {
+                    cluster.set_status(key, &[], json!({ "phase": "Failed", "message": message }));
+                }
+                Some(_) => {}
+            }
+        }
+        "Released" if text(volume, "/spec/persistentVolumeReclaimPolicy") == "Delete" => {
+            let message = format!(
+                "error getting deleter volume plugin for volume \"{}\": no deletable volume plugin matched",
+                key.name
+            );
+            cluster.warn(key, "VolumeFailedDelete", &message);
+            cluster.set_status(key, &[], json!({ "phase": "Failed", "message": message }));
+        }
+        _ => {}
+    }
+}

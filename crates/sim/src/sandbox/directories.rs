@@ -1,0 +1,124 @@
+//! Directories on simulated nodes, and how mounts and helper Jobs affect them. By default, a directory exists and is
+//! empty.
+
+use serde_json::Value;
+use tsinfra_model::k8s::object::{Kind, LABEL_TASK, ObjectKey};
+use tsinfra_model::plan::actions::job::TASK_SCRUB;
+
+use super::api_server::requests::pod_claims;
+use super::cluster::SimCluster;
+use super::directory_state::location;
+use super::values::{at, list, text};
+
+impl SimCluster {
+    pub fn delete_directory(&mut self, node: &str, path: &str) {
+        self.directories.clear(&location(node, path));
+        self.directories.missing.insert(location(node, path));
+    }
+
+    pub fn add_directory_entry(&mut self, node: &str, path: &str, name: &str) {
+        self.directories.missing.remove(&location(node, path));
+        self.directories.entries.entry(location(node, path)).or_default().insert(name.to_owned());
+    }
+
+    /// Creates or wipes a directory on a node.
+    pub fn clear_directory(&mut self, node: &str, path: &str) {
+        self.directories.missing.remove(&location(node, path));
+        self.directories.clear(&location(node, path));
+    }
+}
+
+/// Mounts a pod's directories, or returns the kubelet's error message (`hostpath_type_check` and `local` in
+/// `pkg/volume`, Kubernetes 1.36).
+pub(super) fn mount(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) -> Result<(), String> {
+    let node = text(pod, "/spec/nodeName");
+    for volume in list(pod, "/spec/volumes") {
+        let (path, kind) = (text(volume, "/hostPath/path"), text(volume, "/hostPath/type"));
+        if path.is_empty() || cluster.directories.exists(node, path) {
+            continue;
+        }
+        if kind == "DirectoryOrCreate" {
+            cluster.clear_directory(node, path);
+        } else {
+            return Err(format!(
+                "MountVolume.SetUp failed for volume \"{}\" : hostPath type check failed: {path} is \
+                 not a directory",
+                text(volume, "/name")
+            ));
+        }
+    }
+    for (volume, path) in local_volumes(cluster, key, pod) {
+        if !cluster.directories.exists(node, &path) {
+            return Err(format!(
+                "MountVolume.NewMounter initialization failed for volume \"{volume}\" : path \
+                 \"{path}\" does not exist"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Records that a pod's containers have started writing to its volumes.
+pub(super) fn mark_written(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
+    let node = text(pod, "/spec/nodeName");
+    for (_, path) in local_volumes(cluster, key, pod) {
+        if cluster.directories.first_entry(node, &path).is_none() {
+            cluster.add_directory_entry(node, &path, "data");
+        }
+    }
+    for claim in pod_claims(key, pod) {
+        let uid = cluster.get(&claim).map(|claim| text(claim, "/metadata/uid").to_owned());
+        if let Some((location, uid)) = data_location(cluster, pod, &claim).zip(uid) {
+            cluster.directories.first_claims.entry(location).or_insert(uid);
+        }
+    }
+}
+
+/// Returns an ID for the data behind a pod's PVC: the UID of the PVC that first wrote the data. Falls back to the current PVC's
+/// UID, because a simulation copied from another cluster has no write history.
+pub(super) fn claim_data_id(
+    cluster: &SimCluster,
+    pod: &Value,
+    claim: &ObjectKey,
+) -> Option<String> {
+    let first = cluster.directories.first_claims.get(&data_location(cluster, pod, claim)?).cloned();
+    first.or_else(|| Some(text(cluster.get(claim)?, "/metadata/uid").to_owned()))
+}
+
+/// Returns the location of a PVC's data: a directory on the pod's node, or a volume's UID.
+fn data_location(cluster: &SimCluster, pod: &Value, claim: &ObjectKey) -> Option<String> {
+    if let Some((_, path)) = local_volume(cluster, claim) {
+        return Some(location(text(pod, "/spec/nodeName"), &path));
+    }
+    let name = text(cluster.get(claim)?, "/spec/volumeName");
+    let volume = cluster.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name))?;
+    Some(text(volume, "/metadata/uid").to_owned())
+}
+
+/// Runs a helper pod's task: wipes or checks its host directories. The error is the container's termination message.
+pub(super) fn run_helper_task(cluster: &mut SimCluster, pod: &Value) -> Result<(), String> {
+    let node = text(pod, "/spec/nodeName");
+    let wipes = at(pod, "/metadata/labels").get(LABEL_TASK) == Some(&TASK_SCRUB.into());
+    let mounted = list(pod, "/spec/volumes").iter().map(|volume| text(volume, "/hostPath/path"));
+    for path in mounted.filter(|path| !path.is_empty()) {
+        if wipes {
+            cluster.clear_directory(node, path);
+        }
+        if let Some(first) = cluster.directories.first_entry(node, path) {
+            return Err(format!("it is not empty: it holds {first}"));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the names and paths of the local volumes that a pod's PVCs are bound to.
+fn local_volumes(cluster: &SimCluster, key: &ObjectKey, pod: &Value) -> Vec<(String, String)> {
+    pod_claims(key, pod).iter().filter_map(|claim| local_volume(cluster, claim)).collect()
+}
+
+fn local_volume(cluster: &SimCluster, claim: &ObjectKey) -> Option<(String, String)> {
+    let name = text(cluster.get(claim)?, "/spec/volumeName");
+    let volume = cluster.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name))?;
+    let path = text(volume, "/spec/local/path").trim_end_matches('/');
+    (!path.is_empty()).then(|| (name.to_owned(), path.to_owned()))
+}

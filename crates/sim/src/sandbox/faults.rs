@@ -1,0 +1,172 @@
+//! Fault injection: crash-looping pods, unreachable nodes, stalled storage and misbehaving databases. Each fault lasts
+//! for a span of virtual time.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
+
+use super::cluster::SimCluster;
+use super::controllers::nodes;
+use super::databases;
+use super::fault_state::{DatabaseFault, FaultTarget, InjectedFaults};
+use super::values::text;
+
+impl SimCluster {
+    fn end_time_ms(&self, duration: Duration) -> u64 {
+        self.clock_ms.saturating_add(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// Makes a pod's containers crash now, and on every start during `duration`.
+    pub fn crash(&mut self, pod: &ObjectKey, duration: Duration) {
+        let until = self.end_time_ms(duration);
+        self.faults.crashing.insert(pod.clone(), until);
+        self.kill_pod(pod);
+    }
+
+    /// Restores the databases from an earlier snapshot, and restarts their members.
+    pub(crate) fn restore_databases(&mut self, backup: &Self) {
+        self.databases.clone_from(&backup.databases);
+        for (key, pod) in backup.of_kind(Kind::Pod) {
+            if self.get(key).is_none() {
+                databases::notify_exited(self, key, pod);
+                databases::notify_dns_removed(self, key, pod);
+            }
+        }
+        for pod in self.keys_of(Kind::Pod) {
+            self.crash(&pod, Duration::from_secs(1));
+        }
+    }
+
+    /// Makes a member's process stop responding while its container keeps running. Only a restart ends the fault.
+    pub fn hang(&mut self, pod: &ObjectKey) {
+        let Some(live) = self.get_shared(pod).filter(|it| it.is_ready()) else { return };
+        databases::notify_killed(self, pod, &live.value);
+        databases::notify_exited(self, pod, &live.value);
+        nodes::fail_readiness(self, pod);
+    }
+
+    /// Makes a member's replicas miss some rows, although no lag and no unclean stop shows it.
+    pub fn lose_batch(&mut self, pod: &ObjectKey) {
+        let of_pod = self.get(pod).and_then(|live| databases::member_address(pod, live));
+        if let Some(database) = of_pod.and_then(|(name, _)| self.databases.get_mut(&name)) {
+            database.lose_batch(&pod.name);
+        }
+    }
+
+    /// Makes a node unreachable for `duration`, and stops its pods.
+    pub fn fail_node(&mut self, node: &str, duration: Duration) {
+        let until = self.end_time_ms(duration);
+        self.faults.unreachable_nodes.insert(node.to_owned(), until);
+        nodes::set_node_ready(self, node, false);
+        for pod in self.keys_of(Kind::Pod) {
+            if self.get(&pod).is_some_and(|pod| text(pod, "/spec/nodeName") == node) {
+                self.kill_pod(&pod);
+            }
+        }
+    }
+
+    /// Returns the names of the nodes in each zone. Nodes without a zone label are left out.
+    pub fn zones(&self) -> BTreeMap<String, Vec<String>> {
+        let mut zones: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (key, node) in self.of_kind(Kind::Node) {
+            if let Some(zone) = node["metadata"]["labels"][LABEL_ZONE].as_str() {
+                zones.entry(zone.to_owned()).or_default().push(key.name.clone());
+            }
+        }
+        zones
+    }
+
+    /// Makes every node of a zone unreachable for `duration`.
+    pub fn fail_zone(&mut self, zone: &str, duration: Duration) {
+        for node in self.zones().remove(zone).unwrap_or_default() {
+            self.fail_node(&node, duration);
+        }
+    }
+
+    pub fn stall_storage(&mut self, duration: Duration) {
+        self.faults.storage_stalls = self.end_time_ms(duration);
+    }
+
+    /// Blocks a volume's deletion for `duration`. `message` is the driver's error message, if any.
+    pub fn block_volume_deletion(
+        &mut self,
+        volume: &ObjectKey,
+        message: Option<&str>,
+        duration: Duration,
+    ) {
+        let until = self.end_time_ms(duration);
+        self.faults.undeletable.insert(volume.clone(), (message.map(str::to_owned), until));
+    }
+
+    /// Injects a fault into a database (`namespace/cluster`) for `duration`.
+    pub fn fail_database(&mut self, database: &str, fault: DatabaseFault, duration: Duration) {
+        let until = self.end_time_ms(duration);
+        self.faults.databases.insert(database.to_owned(), (fault, until));
+        self.revision += 1;
+    }
+
+    /// Returns the active faults, with remaining durations instead of end times.
+    pub fn remaining_faults(&self) -> InjectedFaults {
+        let now = self.clock_ms;
+        let remaining = |until: u64| until.saturating_sub(now);
+        let InjectedFaults { crashing, unreachable_nodes, storage_stalls, undeletable, databases } =
+            &self.faults;
+        let crashing = crashing.iter().filter(|(_, until)| **until > now);
+        let undeletable = undeletable.iter().filter(|(_, (_, until))| *until > now);
+        let databases = databases.iter().filter(|(_, (_, until))| *until > now);
+        InjectedFaults {
+            crashing: crashing.map(|(pod, until)| (pod.clone(), remaining(*until))).collect(),
+            // Keep expired outages, because those nodes have yet to be marked Ready.
+            unreachable_nodes: unreachable_nodes
+                .iter()
+                .map(|(node, until)| (node.clone(), remaining(*until)))
+                .collect(),
+            storage_stalls: remaining(*storage_stalls),
+            undeletable: undeletable
+                .map(|(volume, (message, until))| {
+                    (volume.clone(), (message.clone(), remaining(*until)))
+                })
+                .collect(),
+            databases: databases
+                .map(|(name, (fault, until))| (name.clone(), (*fault, remaining(*until))))
+                .collect(),
+        }
+    }
+
+    pub(super) fn clear_fault(&mut self, target: &FaultTarget) {
+        match target {
+            FaultTarget::Node(node) => {
+                self.faults.unreachable_nodes.entry(node.clone()).and_modify(|until| *until = 0);
+                nodes::recover_nodes(self, self.clock_ms);
+            }
+            FaultTarget::Zone(zone) => {
+                for node in self.zones().remove(zone).unwrap_or_default() {
+                    self.clear_fault(&FaultTarget::Node(node));
+                }
+            }
+            FaultTarget::Member(pod) => drop(self.faults.crashing.remove(pod)),
+            FaultTarget::Database(database) => drop(self.faults.databases.remove(database)),
+            FaultTarget::Repository => self.backups.is_unreachable = false,
+            FaultTarget::RepositoryData => self.backups.is_corrupt = false,
+        }
+        self.idle_tracker.wake_all();
+        self.revision += 1;
+    }
+
+    pub fn clear_faults(&mut self) {
+        nodes::recover_nodes(self, u64::MAX);
+        self.faults = InjectedFaults::default();
+        (self.backups.is_unreachable, self.backups.is_corrupt) = (false, false);
+        self.idle_tracker.wake_all();
+        self.revision += 1;
+    }
+
+    fn kill_pod(&mut self, pod: &ObjectKey) {
+        let Some(live) = self.get_shared(pod) else { return };
+        if nodes::crash_containers(self, pod) {
+            databases::notify_killed(self, pod, &live.value);
+            databases::notify_exited(self, pod, &live.value);
+        }
+    }
+}

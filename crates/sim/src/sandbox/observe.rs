@@ -1,0 +1,108 @@
+//! Observation of the simulated cluster.
+
+use jiff::Timestamp;
+use tsinfra_model::inventory::Inventory;
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::usage::VolumeUsage;
+use tsinfra_model::observed::{LiveObject, Observed, ReadScope, WarningEvent, certificates};
+use tsinfra_model::plan::actions::expansion::bytes;
+use tsinfra_model::world::ReadError;
+
+use super::api_server::selectors::has_labels;
+use super::cluster::{SimCluster, SimEvent};
+use super::values::at;
+use super::views::ViewCache;
+use super::{databases, replication};
+
+pub(super) fn observe(
+    cluster: &SimCluster,
+    scope: &ReadScope,
+    views: &ViewCache,
+) -> Result<Observed, ReadError> {
+    let mut observed = Observed::default();
+    for list in scope.lists.iter().chain(&scope.optional_lists) {
+        let selector = serde_json::json!(list.labels);
+        for (key, value) in cluster.of_kind(list.kind) {
+            let in_namespace = list.namespace.is_none() || key.namespace == list.namespace;
+            if in_namespace && has_labels(at(value, "/metadata/labels"), &selector) {
+                add_object(cluster, key, &mut observed);
+            }
+        }
+    }
+    if scope.nodes {
+        cluster.of_kind(Kind::Node).for_each(|(key, _)| add_object(cluster, key, &mut observed));
+    }
+    for prefix in scope.prefixes() {
+        cluster.with_prefix(prefix).for_each(|(key, _)| add_object(cluster, key, &mut observed));
+    }
+    for key in &scope.gets {
+        add_object(cluster, key, &mut observed);
+    }
+    if observed.of_kind(Kind::Secret).next().is_some() {
+        let now = cluster.timestamp().parse().unwrap_or(Timestamp::UNIX_EPOCH);
+        observed.expiring = certificates::due_for_renewal(&observed.objects, now);
+        observed.expired = certificates::served::expired_pods(&observed.objects, now);
+    }
+    let supplied = |key: &ObjectKey| (key.clone(), Ok(super::certificates::supplied(cluster, key)));
+    observed.supplied_certificates = scope.tls_secrets.iter().map(supplied).collect();
+    if let Some(namespace) = &scope.events_in {
+        observed.events = events(cluster, namespace);
+    }
+    if scope.has_pods() {
+        let nodes = observed.suspect_node_keys().into_iter();
+        observed.suspect_nodes = nodes
+            .map(|key| {
+                let live = cluster.objects.get(&key).map(|live| LiveObject::clone(live));
+                (key, live)
+            })
+            .collect();
+    }
+    for database in &scope.databases {
+        observed.databases.insert(database.cluster.clone(), views.view(cluster, database));
+    }
+    for (database, topology) in &scope.replica_maps {
+        let replica_map = databases::query_replica_map(cluster, database, topology);
+        observed.replica_maps.insert(database.cluster.clone(), replica_map.into());
+    }
+    for (database, pods) in &scope.metrics {
+        observed.metrics.extend(replication::metrics(cluster, database, pods));
+    }
+    for claim in scope.mounts.keys() {
+        let capacity =
+            cluster.objects.get(claim).and_then(|it| it.as_claim().capacity()).map_or(0, bytes);
+        let used_bytes = cluster.used_bytes.get(claim).map_or(0, |it| capacity.min(*it));
+        observed.usage.insert(
+            claim.clone(),
+            Ok(VolumeUsage { used_bytes, free_bytes: capacity - used_bytes }),
+        );
+    }
+    if let Some((namespace, stack)) = &scope.inventory {
+        let key = Inventory::key(namespace, stack);
+        if let Some(config_map) = cluster.get(&key) {
+            match Inventory::from_config_map(config_map) {
+                Ok(inventory) => observed.inventory = Some(inventory),
+                Err(error) => {
+                    let unreadable = || ReadError {
+                        operation: format!("reading the stack's state from {key}"),
+                        cause: error.to_string(),
+                    };
+                    observed.copied_from =
+                        Some(error.copied_from((namespace, stack)).ok_or_else(unreadable)?);
+                }
+            }
+        }
+    }
+    Ok(observed)
+}
+
+fn add_object(cluster: &SimCluster, key: &ObjectKey, observed: &mut Observed) {
+    if let Some(object) = cluster.objects.get(key) {
+        observed.objects.insert(key.clone(), LiveObject::clone(object));
+    }
+}
+
+fn events(cluster: &SimCluster, namespace: &str) -> Vec<WarningEvent> {
+    let in_namespace = cluster.events.iter().rev().filter(|event| event.namespace == namespace);
+    let at = |event: &SimEvent| cluster.timestamp_at(event.at_ms);
+    in_namespace.map(|event| WarningEvent { at: at(event), ..event.note.clone() }).collect()
+}

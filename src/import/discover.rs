@@ -1,0 +1,278 @@
+//! Groups foreign StatefulSets into clusters, by the members that each database lists.
+
+use db_engine::cluster::{Role, version_numbers};
+use db_engine::drivers::driver;
+use db_engine::engine::{COPY_THE_DATA, MemberState, Topology, Unsupported};
+
+use super::{FoundCluster, FoundPool, ImportRequest};
+use crate::k8s::object::{Kind, ObjectKey};
+use crate::names;
+use crate::observed::foreign::owners::{
+    PreviousOwner, {self},
+};
+use crate::observed::foreign::{
+    ForeignSet, {self},
+};
+use crate::observed::{DatabaseScope, DatabaseView, Observed, ReadScope};
+use crate::world::{ReadError, World};
+
+/// The StatefulSets of one database. The first one was queried.
+pub(super) struct Candidate<'a> {
+    sets: Vec<ForeignSet<'a>>,
+    database: DatabaseScope,
+    view: DatabaseView,
+}
+
+pub(super) fn foreign_sets(observed: &Observed) -> Vec<ForeignSet<'_>> {
+    let unmanaged = observed
+        .of_kind(Kind::StatefulSet)
+        .filter(|(_, live)| foreign::is_foreign_set("", live) && !live.is_terminating());
+    unmanaged.filter_map(|(key, _)| ForeignSet::read(observed, key)).collect()
+}
+
+/// Returns the clusters that match the request's `source`.
+pub(super) async fn candidates<'a>(
+    world: &dyn World,
+    request: &ImportRequest<'_>,
+    observed: &Observed,
+    mut sets: Vec<ForeignSet<'a>>,
+) -> Result<Vec<Candidate<'a>>, ReadError> {
+    let is_control =
+        |set: &ForeignSet<'_>| set.config.as_ref().is_ok_and(|it| it.role == Role::Control);
+    sets.sort_by_key(|set| (is_control(set), !is_named(set, request)));
+    let mut found: Vec<Candidate<'a>> = Vec::new();
+    for set in sets {
+        // A database that does not respond lists nothing, but control members cannot be a cluster of their own.
+        let contains = |it: &&mut Candidate<'a>| match &it.view {
+            DatabaseView::Available(topology) => {
+                it.database.engine == set.engine
+                    && topology.lists_host(&names::pod(set.key, 0).name)
+            }
+            _ => {
+                it.database.engine == set.engine
+                    && (is_control(&set)
+                        || it.sets.iter().any(|it| it.config.is_err()) && set.config.is_err())
+            }
+        };
+        match found.iter_mut().find(contains) {
+            Some(candidate) => candidate.sets.push(set),
+            None => {
+                let (database, view) = query(world, request, observed, &set).await?;
+                found.push(Candidate { sets: vec![set], database, view });
+            }
+        }
+    }
+    found.retain(|it| request.source.is_none() || it.sets.iter().any(|set| is_named(set, request)));
+    Ok(found)
+}
+
+fn is_named(set: &ForeignSet<'_>, request: &ImportRequest<'_>) -> bool {
+    let is_release = |it: &PreviousOwner| matches!(it, PreviousOwner::Helm { release, .. } if Some(release.as_str()) == request.source);
+    Some(set.key.name.as_str()) == request.source
+        || PreviousOwner::of(set.live).iter().any(is_release)
+}
+
+/// Queries the database of a StatefulSet. Without `--credentials`, first tries the Secret from which the pods read a password.
+async fn query(
+    world: &dyn World,
+    request: &ImportRequest<'_>,
+    observed: &Observed,
+    set: &ForeignSet<'_>,
+) -> Result<(DatabaseScope, DatabaseView), ReadError> {
+    // The client Service gets the cluster's name.
+    let is_free = |name: &&str| {
+        !observed.objects.contains_key(&ObjectKey::namespaced(
+            Kind::Service,
+            request.namespace,
+            *name,
+        ))
+    };
+    let name = request
+        .cluster
+        .or([set.engine.as_str(), "db"].into_iter().find(is_free))
+        .unwrap_or("imported");
+    let mut database = foreign::database(name, set.engine, request.namespace, set.selector());
+    let password = set
+        .container
+        .env()
+        .find(|it| it.secret_key() == Some("password"))
+        .and_then(|it| it.secret());
+    let logins = match request.credentials {
+        Some(secret) => vec![Some(secret)],
+        None => password.map(Some).into_iter().chain([None]).collect(),
+    };
+    let mut view = DatabaseView::Absent;
+    for secret in logins.into_iter().filter(|_| set.config.is_ok()) {
+        database.credentials = secret.map(str::to_owned);
+        let mut seen = world
+            .observe(&ReadScope { databases: vec![database.clone()], ..ReadScope::default() })
+            .await?;
+        view = seen.databases.remove(name).unwrap_or(DatabaseView::Absent);
+        if matches!(view, DatabaseView::Available(_)) {
+            break;
+        }
+    }
+    Ok((database, view))
+}
+
+impl<'a> Candidate<'a> {
+    /// Returns a name that selects the cluster, and a description.
+    pub(super) fn describe(&self) -> (String, String) {
+        let names: Vec<&str> = self.sets.iter().map(|it| it.key.name.as_str()).collect();
+        let description =
+            format!("{} in StatefulSet {}", self.database.engine.title(), names.join(" and "));
+        (names.first().copied().unwrap_or_default().to_owned(), description)
+    }
+
+    pub(super) fn into_cluster(
+        self,
+        observed: &'a Observed,
+    ) -> Result<FoundCluster<'a>, Unsupported> {
+        let (title, oldest) =
+            (self.database.engine.title(), driver(self.database.engine).info().oldest_release);
+        let too_old = |version: &str| {
+            let is_old = version.starts_with(|it: char| it.is_ascii_digit())
+                && version_numbers(version) < version_numbers(oldest);
+            is_old.then(|| Unsupported::new(format!("cannot take over {title} {version}: the oldest supported release is {oldest}"), COPY_THE_DATA))
+        };
+        for set in &self.sets {
+            let is_kubeblocks =
+                observed.pods_of(set.key).any(|(_, pod)| owners::is_kubeblocks(pod));
+            let kubeblocks = is_kubeblocks.then(|| {
+                Unsupported::new("KubeBlocks controls its configuration and startup", COPY_THE_DATA)
+            });
+            kubeblocks
+                .or(set.config.clone().err())
+                .map_or(Ok(()), |why| Err(cannot_take_over(set, why)))?;
+        }
+        let topology = match self.view {
+            DatabaseView::Available(topology) => topology,
+            // A tag need not be a version, so it only explains why the database does not respond.
+            other => {
+                return Err(self
+                    .sets
+                    .iter()
+                    .find_map(|it| too_old(it.image_tag()))
+                    .unwrap_or_else(|| unreachable(&self.database, &self.sets, &other)));
+            }
+        };
+        foreign::release(self.database.engine, &topology).and_then(too_old).map_or(Ok(()), Err)?;
+        let mut pools: Vec<FoundPool<'a>> = Vec::new();
+        for set in self.sets {
+            let mut pool = read_pool(&set, &topology).map_err(|why| cannot_take_over(&set, why))?;
+            if pools.iter().any(|it| it.name == pool.name) {
+                pool.name.clone_from(&set.key.name);
+            }
+            pools.push(pool);
+        }
+        pools.sort_by_key(|pool| pool.config.role != Role::Control);
+        let is_known = |address: &str| {
+            names::split_address(address)
+                .is_some_and(|(set, _)| pools.iter().any(|it| it.set.key.name == set))
+        };
+        if let Some((address, _)) = topology
+            .members
+            .iter()
+            .find(|(address, it)| it.state != MemberState::Unknown && !is_known(address))
+        {
+            let reason = format!(
+                "cannot take over the cluster: its member {address} belongs to no unmanaged StatefulSet in this namespace"
+            );
+            return Err(Unsupported::new(
+                reason,
+                format!(
+                    "remove that member from the database first. Alternatively, {COPY_THE_DATA}"
+                ),
+            ));
+        }
+        Ok(FoundCluster {
+            observed,
+            database: self.database,
+            topology,
+            effective: Vec::new(),
+            pools,
+        })
+    }
+}
+
+fn cannot_take_over(set: &ForeignSet<'_>, why: Unsupported) -> Unsupported {
+    Unsupported::new(format!("cannot take over {}: {}", set.key, why.reason), why.help)
+}
+
+fn unreachable(
+    database: &DatabaseScope,
+    sets: &[ForeignSet<'_>],
+    view: &DatabaseView,
+) -> Unsupported {
+    let title = database.engine.title();
+    let DatabaseView::Unreachable { why } = view else {
+        return Unsupported::new(
+            format!("cannot query {title}: none of the pods that serve clients is ready"),
+            "start the cluster, then import it",
+        );
+    };
+    let login = "if you changed the password, create a Secret with the keys `user` and `password`, and pass it with --credentials";
+    let mut help = login.to_owned();
+    if let Some(((name, value), set)) =
+        driver(database.engine).query_service_setting().zip(sets.first())
+        && set.resolved.env.get(name).is_none_or(|it| it != value)
+    {
+        help = format!(
+            "tsinfra needs port {}. If that service is off, switch it on, which restarts the pods: `kubectl set env -n {} statefulset/{} {name}={value}`. Otherwise, {login}",
+            database.port, database.namespace, set.key.name
+        );
+    }
+    Unsupported::new(format!("cannot query {title}: {why}"), help)
+}
+
+fn read_pool<'a>(set: &ForeignSet<'a>, topology: &Topology) -> Result<FoundPool<'a>, Unsupported> {
+    let config = set.config.clone()?;
+    let nodes = set.live.as_set().replicas().and_then(|it| u32::try_from(it).ok()).unwrap_or(1);
+    let service = set.live.as_set().service_name().unwrap_or_default();
+    let domain_of = |ordinal: u32| {
+        let pod = names::pod(set.key, ordinal).name;
+        let Some((address, _)) = topology.on_host(&pod) else {
+            return Err(Unsupported::new(
+                format!("the database lists no member under the name of pod {pod}"),
+                format!(
+                    "wait until the pod has joined. If members register by IP address, {COPY_THE_DATA}"
+                ),
+            ));
+        };
+        let domain = address
+            .split_once('.')
+            .map(|it| it.1)
+            .filter(|it| it.split('.').next() == Some(service));
+        domain.ok_or_else(|| {
+            Unsupported::new(
+                format!("the address {address} is not a name under the governing Service"),
+                COPY_THE_DATA,
+            )
+        })
+    };
+    let domain = domain_of(0)?;
+    for ordinal in 1..nodes {
+        if domain_of(ordinal)? != domain {
+            return Err(Unsupported::new(
+                "its members have registered addresses of different forms",
+                COPY_THE_DATA,
+            ));
+        }
+    }
+    if set.live.value["spec"]["ordinals"]["start"].as_i64().is_some_and(|it| it != 0) {
+        return Err(Unsupported::new("its ordinals do not start at 0", COPY_THE_DATA));
+    }
+    let name = match config.role {
+        Role::Control => "config",
+        Role::Compute => "query",
+        Role::Mixed | Role::Storage => "data",
+    };
+    Ok(FoundPool {
+        name: name.to_owned(),
+        set: set.clone(),
+        volumes: set.volumes(&config)?,
+        config,
+        nodes,
+        domain: domain.to_owned(),
+    })
+}

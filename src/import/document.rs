@@ -1,0 +1,225 @@
+//! A stack file under construction. Each optional part is kept only if the stack still validates with it.
+
+use serde_json::{Map, Value};
+
+use crate::language;
+use crate::language::StackError;
+use crate::stack::Stack;
+
+/// The most optional parts that are checked. Each check parses the whole file.
+const PARTS_MAX: usize = 1000;
+
+const SETTINGS: &str = "The settings in effect.";
+
+/// The tables that get a header, each with its comment. `*` stands for a name. All other tables are inline.
+const SECTIONS: [(&str, &str); 16] = [
+    ("stack", ""),
+    ("target", ""),
+    ("storage.*", "The StorageClass of the existing PVCs. tsinfra does not change it."),
+    ("cluster.*", "Apply this file once before you edit it. The first apply restarts nothing."),
+    ("cluster.*.iotdb", ""),
+    ("cluster.*.tdengine", ""),
+    ("cluster.*.kaiwudb", ""),
+    ("cluster.*.iotdb.settings", SETTINGS),
+    ("cluster.*.tdengine.settings", SETTINGS),
+    ("cluster.*.pool.*", ""),
+    ("cluster.*.pool.*.settings", SETTINGS),
+    ("cluster.*.pool.*.pod", ""),
+    ("cluster.*.pool.*.pod.patch.spec", "The parts of the old pod template that have no key."),
+    (
+        "cluster.*.pool.*.inherited",
+        "Do not edit: the members' addresses and the place of their data depend on these values.",
+    ),
+    ("cluster.*.inherited", "The identity of the imported database."),
+    (
+        "cluster.*.inherited.service.*",
+        "Clients keep this Service's address. If you remove this table, apply deletes the Service.",
+    ),
+];
+
+/// The order of keys and tables. Other keys follow in alphabetical order.
+const ORDER: [&str; 21] = [
+    "stack",
+    "target",
+    "name",
+    "kind",
+    "engine",
+    "version",
+    "role",
+    "nodes",
+    "storage",
+    "cluster",
+    "tier",
+    "iotdb",
+    "tdengine",
+    "kaiwudb",
+    "settings",
+    "pool",
+    "pod",
+    "stateful_set",
+    "domain",
+    "inherited",
+    "service",
+];
+
+/// A fragment of the stack, with the name of the old pod template's part that it carries over.
+pub(super) struct OptionalPart {
+    pub(super) name: String,
+    pub(super) fragment: Value,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct StackDocument(Value);
+
+impl StackDocument {
+    /// Merges a fragment. List items with the same `name` merge, other items are appended, and `null` is omitted.
+    pub(super) fn add(&mut self, fragment: &Value) {
+        merge(&mut self.0, fragment);
+    }
+
+    pub(super) fn into_fragment(self) -> Value {
+        self.0
+    }
+
+    /// Adds each part with which the stack validates, and returns the other parts' names with the reason.
+    pub(super) fn add_valid(&mut self, parts: Vec<OptionalPart>) -> Vec<String> {
+        let mut all = self.clone();
+        parts.iter().for_each(|part| all.add(&part.fragment));
+        if all.parse().is_ok() {
+            *self = all;
+            return Vec::new();
+        }
+        let mut omitted = Vec::new();
+        for (index, OptionalPart { name, fragment }) in parts.into_iter().enumerate() {
+            let mut extended = self.clone();
+            extended.add(&fragment);
+            match (index < PARTS_MAX).then(|| extended.parse()) {
+                Some(Ok(_)) => *self = extended,
+                Some(Err(error)) => omitted.push(format!("{name}: {}", error.message)),
+                None => omitted
+                    .push(format!("{name}: the pod templates have more than {PARTS_MAX} settings")),
+            }
+        }
+        omitted
+    }
+
+    /// Returns the stack, or its first error.
+    pub(super) fn parse(&self) -> Result<Stack, Box<StackError>> {
+        let first = |errors: language::StackErrors| {
+            errors.all().first().cloned().unwrap_or_else(|| StackError::new("invalid stack"))
+        };
+        language::read("stack.toml", &self.text()).map_err(|errors| Box::new(first(errors)))
+    }
+
+    pub(super) fn text(&self) -> String {
+        let mut text = String::new();
+        self.0.as_object().inspect(|root| write_table(&mut text, &mut Vec::new(), root));
+        text
+    }
+}
+
+fn merge(base: &mut Value, fragment: &Value) {
+    match (base, fragment) {
+        (Value::Array(items), Value::Array(more)) => {
+            for item in more {
+                match items.iter_mut().find(|it| {
+                    it["name"].is_string()
+                        && it["name"] == item["name"]
+                        && it["mountPath"] == item["mountPath"]
+                }) {
+                    Some(same) => merge(same, item),
+                    None => items.push(item.clone()),
+                }
+            }
+        }
+        (base, Value::Object(fields)) => {
+            for (name, field) in fields.iter().filter(|(_, it)| !it.is_null()) {
+                merge(&mut base[name], field);
+            }
+            if base.is_null() {
+                *base = Map::new().into();
+            }
+        }
+        (base, other) => base.clone_from(other),
+    }
+}
+
+/// Returns the comment of a table that has a header, and whether a table at `path` or below it has one.
+fn section(path: &[&str]) -> (Option<&'static str>, bool) {
+    let matches = |pattern: &str| {
+        pattern.split('.').count() >= path.len()
+            && pattern.split('.').zip(path).all(|(part, name)| part == "*" || part == *name)
+    };
+    let mut below = SECTIONS.iter().filter(|(pattern, _)| matches(pattern)).peekable();
+    let has_header = below.peek().is_some();
+    (
+        below
+            .find(|(pattern, _)| pattern.split('.').count() == path.len())
+            .map(|(_, comment)| *comment),
+        has_header,
+    )
+}
+
+fn ordered(table: &Map<String, Value>) -> Vec<(&str, &Value)> {
+    let mut fields: Vec<(&str, &Value)> = table
+        .iter()
+        .filter(|(_, it)| !it.is_null())
+        .map(|(name, it)| (name.as_str(), it))
+        .collect();
+    fields.sort_by_key(|(name, _)| ORDER.iter().position(|it| it == name).unwrap_or(ORDER.len()));
+    fields
+}
+
+fn write_table<'a>(text: &mut String, path: &mut Vec<&'a str>, table: &'a Map<String, Value>) {
+    let is_table = |(name, value): &(&str, &Value)| {
+        value.is_object() && section(&[path, &[*name][..]].concat()).1
+    };
+    let (tables, keys): (Vec<_>, Vec<_>) = ordered(table).into_iter().partition(is_table);
+    if !keys.is_empty() {
+        let comment = section(path).0.filter(|it| !it.is_empty()).map(|it| format!("# {it}\n"));
+        let header: Vec<String> = path.iter().map(|it| key(it)).collect();
+        text.push_str(&format!("\n{}[{}]\n", comment.unwrap_or_default(), header.join(".")));
+        text.extend(
+            keys.iter().map(|(name, value)| format!("{} = {}\n", key(name), inline(value))),
+        );
+    }
+    for (name, value) in tables {
+        path.push(name);
+        value.as_object().inspect(|it| write_table(text, path, it));
+        path.pop();
+    }
+}
+
+fn key(name: &str) -> String {
+    let is_bare = !name.is_empty()
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || matches!(it, '_' | '-'));
+    if is_bare { name.to_owned() } else { string(name) }
+}
+
+/// Quotes a string so that it stays literal: it is no expression, and the reader replaces none of its characters.
+fn string(text: &str) -> String {
+    let escape = |it: char| match it {
+        '"' | '\\' => format!("\\{it}"),
+        '\n' => "\\n".to_owned(),
+        _ if it == ' ' || it.is_ascii_graphic() || it.is_alphabetic() => it.to_string(),
+        _ => format!("\\U{:08X}", u32::from(it)),
+    };
+    format!("\"{}\"", text.replace("${", "$${").chars().map(escape).collect::<String>())
+}
+
+fn inline(value: &Value) -> String {
+    match value {
+        Value::String(text) => string(text),
+        Value::Array(items) => {
+            format!("[{}]", items.iter().map(inline).collect::<Vec<_>>().join(", "))
+        }
+        Value::Object(fields) if fields.is_empty() => "{}".to_owned(),
+        Value::Object(fields) => {
+            let fields = ordered(fields)
+                .into_iter()
+                .map(|(name, it)| format!("{} = {}", key(name), inline(it)));
+            format!("{{ {} }}", fields.collect::<Vec<_>>().join(", "))
+        }
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,58 @@
+//! The report of `tsinfra import`: the cluster, what the stack lacks, the audit's findings and the next commands.
+
+use db_engine::drivers::driver;
+
+use crate::import::Imported;
+use crate::plan::invocation::quoted;
+use crate::render::text::wrap;
+use crate::wording::{count, escape_untrusted};
+
+/// `file` is the stack file as a shell word.
+pub fn report(imported: &Imported, file: &str) -> String {
+    let paragraph =
+        |text: &str, first: &str, rest: &str| wrap(&escape_untrusted(text), first, rest);
+    let mut lines = Vec::new();
+    for cluster in imported.stack.clusters.values() {
+        lines.push(paragraph(
+            &format!("cluster.{}: {} {}", cluster.name, cluster.engine.title(), cluster.version),
+            "",
+            "  ",
+        ));
+        for pool in cluster.pools.values() {
+            let title = driver(cluster.engine)
+                .info()
+                .roles
+                .iter()
+                .find(|it| it.role == pool.role)
+                .map_or("member", |it| it.title);
+            let set = imported.stack.names.set_name(&cluster.name, &pool.name);
+            let text = format!(
+                "pool.{}: {} in StatefulSet {set}, {} each",
+                pool.name,
+                count(pool.nodes as usize, title),
+                pool.data.size
+            );
+            lines.push(paragraph(&text, "  ", "    "));
+        }
+    }
+    if !imported.omissions.is_empty() {
+        lines.push("\nNot carried over. Members lose these at their next restart:".to_owned());
+        lines.extend(imported.omissions.iter().map(|it| paragraph(it, "  - ", "    ")));
+    }
+    if !imported.findings.is_empty() {
+        lines.push("\nFindings:".to_owned());
+        for finding in &imported.findings {
+            lines.extend([
+                paragraph(&finding.problem, "  - ", "    "),
+                paragraph(&finding.next, "    ", "    "),
+            ]);
+        }
+    }
+    let consents: String = imported
+        .consents
+        .iter()
+        .map(|it| format!(" --consent {}", escape_untrusted(&quoted(it))))
+        .collect();
+    lines.push(format!("\nNothing in Kubernetes has changed. To take the cluster over without a restart, run:\n  tsinfra apply {file}{consents}"));
+    lines.join("\n") + "\n"
+}

@@ -1,0 +1,289 @@
+//! Reconciliation: observe, plan, check permissions, get approval, apply, and plan again until nothing remains.
+//!
+//! The caller supplies the approver and receives events, so a terminal, a test or a daemon can drive the same loop.
+
+pub mod drill;
+pub mod journal;
+mod limits;
+pub mod replan;
+mod request;
+mod saved;
+pub mod unattended;
+
+use std::borrow::Cow;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+pub use limits::RunLimits;
+use limits::RunSupervisor;
+use replan::{REPLANS_MAX, ResumableApply};
+use request::ResolvedRequest;
+pub use request::{ReconcileOperation, ReconcileRequest};
+pub use saved::SavedApplyError;
+
+use crate::apply::event::{ReplanEvent, StepEvent};
+use crate::apply::lock_guard::{LockEvent, LockRequest};
+use crate::apply::{
+    ApplyOutcome, {self},
+};
+use crate::permissions::missing;
+use crate::plan::policy::window::Postponement;
+use crate::plan::step::StepId;
+use crate::plan::{Plan, PlanPurpose};
+use crate::survey::PlanError;
+use crate::world::World;
+
+/// The most follow-up plans of a maintenance task. `vacate` needs one for each member on local volumes, and a node runs 110 pods.
+const MAINTENANCE_PLANS_MAX: usize = 110;
+
+/// A progress event of a reconciliation. For each plan, events occur in the order in which the variants are declared.
+#[derive(Clone, Copy, Debug)]
+pub enum ReconcileEvent<'a> {
+    /// A plan is ready for review. It may be refused or empty.
+    Planned(&'a Plan),
+    /// These steps are outside the allow-list, so the plan is not applied.
+    NotAllowed(&'a Plan, &'a [StepId]),
+    /// The plan does not fit in the maintenance window now, and is not applied.
+    Postponed(&'a Plan, &'a Postponement),
+    /// The execution of an approved plan begins.
+    Applying(&'a Plan),
+    Lock(&'a LockEvent),
+    Step(&'a Plan, &'a StepEvent),
+    Replan(ReplanEvent<'a>),
+    /// An apply has ended. If `is_complete`, `plan` is the approved plan, even after replans. Otherwise, `plan` is the plan that
+    /// stopped early.
+    Applied {
+        plan: &'a Plan,
+        outcome: &'a ApplyOutcome,
+        is_complete: bool,
+    },
+    /// The history could not be written. Holds the reason.
+    NotRecorded(&'a str),
+    /// Planning again after an apply found nothing left to do. Holds the new, empty plan.
+    Converged(&'a Plan),
+    /// The plan was applied, but planning again to check for remaining changes failed.
+    CheckFailed(&'a Plan),
+    /// Changes remain after an apply, but their plan is not run because the caller requested a stop.
+    FollowUpSkipped(&'a Plan),
+    /// Planning again after an apply found more changes. The next event carries their plan.
+    FollowUp,
+}
+
+impl ReconcileEvent<'_> {
+    /// Returns the refusals, the failed steps or the definitions missing after a restore that the event reports.
+    pub fn problems(&self) -> Vec<String> {
+        match self {
+            Self::Planned(plan) => {
+                plan.refusals.iter().map(|it| format!("{}; {}", it.reason, it.help)).collect()
+            }
+            Self::Applied { plan, outcome, .. } => {
+                let missing = outcome.outputs.values().flat_map(drill::not_restored);
+                let missing = missing
+                    .map(|why| format!("not restored: {}", crate::wording::escape_untrusted(why)));
+                outcome.reasons(plan).into_iter().chain(missing).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReconcileEnd {
+    /// The plan was applied, or had nothing to do.
+    Complete,
+    /// A safety rule or a missing permission refused the plan.
+    Refused,
+    Declined,
+    /// These steps are outside the allow-list. Nothing was written.
+    NotAllowed(Vec<StepId>),
+    /// The plan does not fit in the maintenance window now. Nothing was written.
+    Postponed(Postponement),
+    /// The caller requested a stop while work remained.
+    Interrupted,
+    /// The apply stopped before all steps had completed.
+    Halted(Box<ApplyOutcome>),
+}
+
+/// Plans and applies requests, and applies saved plans, against one `World` (access to Kubernetes and the databases).
+#[derive(Clone, Copy)]
+pub struct Reconciler<'a> {
+    pub world: &'a dyn World,
+    /// The identity to write into the stack lock.
+    pub holder: &'a str,
+    pub lock_timeout: Duration,
+    /// Ends all waits and prevents new steps from starting, once the caller sets it.
+    pub stop: &'a AtomicBool,
+    pub limits: &'a RunLimits,
+    /// Approves or declines a plan. Not called for refused plans, saved plans, or plans that only update the state.
+    pub approve: &'a dyn Fn(&Plan) -> bool,
+    pub on_event: &'a dyn Fn(ReconcileEvent<'_>),
+}
+
+impl Reconciler<'_> {
+    /// Plans and applies a request. Returns the last plan that was offered, and its result.
+    ///
+    /// Some changes can be planned only after others have finished. An `apply` therefore continues with follow-up plans, and each
+    /// needs its own approval.
+    pub async fn run(
+        &self,
+        request: &ReconcileRequest<'_>,
+    ) -> Result<(Plan, ReconcileEnd), PlanError> {
+        let is_apply = request.planning.purpose == PlanPurpose::Apply;
+        // A backup that has become stale starts over, which is the decision of its caller.
+        let can_replan = is_apply && !matches!(request.operation, ReconcileOperation::Backup(..));
+        let is_maintenance = request.operation.is_maintenance();
+        // An unattended run decides again after each plan.
+        let has_follow_ups = is_maintenance
+            || is_apply
+                && matches!(request.operation, ReconcileOperation::Converge(_))
+                && self.limits.repair.is_none();
+        let mut request = request.resolve(self.world).await?;
+        let mut plan = request.plan(self.world).await?;
+        let mut end = self.approve_and_execute(&plan, can_replan.then_some(&request)).await;
+        for round in 1..=if is_maintenance { MAINTENANCE_PLANS_MAX } else { REPLANS_MAX } {
+            if !has_follow_ups || end != ReconcileEnd::Complete || plan.steps.is_empty() {
+                break;
+            }
+            request.note_moves(&plan);
+            let remaining = match request.plan(self.world).await {
+                Ok(remaining) => remaining,
+                // Success would mean that the machines are safe to switch off.
+                Err(error) if is_maintenance => return Err(error),
+                Err(_) => {
+                    (self.on_event)(ReconcileEvent::CheckFailed(&plan));
+                    break;
+                }
+            };
+            if remaining.is_empty() {
+                (self.on_event)(ReconcileEvent::Converged(&remaining));
+                break;
+            }
+            if self.stop.load(Ordering::Relaxed) || round == MAINTENANCE_PLANS_MAX {
+                (self.on_event)(ReconcileEvent::FollowUpSkipped(&remaining));
+                return Ok((plan, ReconcileEnd::Interrupted));
+            }
+            (self.on_event)(ReconcileEvent::FollowUp);
+            plan = remaining;
+            end = self.approve_and_execute(&plan, can_replan.then_some(&request)).await;
+        }
+        Ok((plan, end))
+    }
+
+    /// Applies a saved plan without replanning or asking for approval. If the plan has nothing to do, first checks that this is
+    /// still true, and only then emits `Planned`.
+    pub async fn run_saved(&self, plan: &Plan) -> Result<ReconcileEnd, SavedApplyError> {
+        if plan.is_idle() {
+            saved::check_health_unchanged(self.world, plan).await?;
+            (self.on_event)(ReconcileEvent::Planned(plan));
+        }
+        if !plan.refusals.is_empty() {
+            return Ok(ReconcileEnd::Refused);
+        }
+        if !plan.has_work() {
+            return Ok(ReconcileEnd::Complete);
+        }
+        match missing::refuse(self.world, plan).await.refusals.first() {
+            Some(refusal) => Err(SavedApplyError::Forbidden(Box::new(refusal.clone()))),
+            None => match self.check_limits(plan) {
+                Some(end) => Ok(end),
+                None => Ok(self.execute(plan, None).await),
+            },
+        }
+    }
+
+    async fn approve_and_execute(
+        &self,
+        plan: &Plan,
+        replan: Option<&ResolvedRequest<'_>>,
+    ) -> ReconcileEnd {
+        let plan = &*missing::refuse(self.world, plan).await;
+        (self.on_event)(ReconcileEvent::Planned(plan));
+        if !plan.refusals.is_empty() {
+            ReconcileEnd::Refused
+        } else if !plan.has_work() {
+            ReconcileEnd::Complete
+        } else if let Some(end) = self.check_limits(plan) {
+            end
+        } else if plan.is_state_only() || (self.approve)(plan) {
+            self.execute(plan, replan).await
+        } else {
+            ReconcileEnd::Declined
+        }
+    }
+
+    /// Reports and returns the result of a plan that the allow-list or the maintenance window keeps from starting.
+    fn check_limits(&self, plan: &Plan) -> Option<ReconcileEnd> {
+        let end = self.limits.check(plan, self.world.now())?;
+        match &end {
+            ReconcileEnd::NotAllowed(steps) => {
+                (self.on_event)(ReconcileEvent::NotAllowed(plan, steps))
+            }
+            ReconcileEnd::Postponed(why) => (self.on_event)(ReconcileEvent::Postponed(plan, why)),
+            _ => {}
+        }
+        Some(end)
+    }
+
+    /// Executes an approved plan. If the plan becomes stale and `replan` is set, continues with a new plan.
+    async fn execute(&self, approved: &Plan, replan: Option<&ResolvedRequest<'_>>) -> ReconcileEnd {
+        let Self { world, stop, on_event, .. } = *self;
+        on_event(ReconcileEvent::Applying(approved));
+        let lock_request = &LockRequest {
+            holder: self.holder.to_owned(),
+            purpose: approved.purpose.command().to_owned(),
+            timeout: self.lock_timeout,
+        };
+        let on_lock = |event: &LockEvent| on_event(ReconcileEvent::Lock(event));
+        let supervisor = &RunSupervisor::new(self, approved);
+        let on_step = |plan: &Plan, event: &StepEvent| {
+            supervisor.observe(plan, event);
+            on_event(ReconcileEvent::Step(plan, event));
+        };
+        let (last, outcome) = match replan {
+            Some(replan) => {
+                let (request, scope) = (&replan.planning(), replan.scope());
+                let apply = ResumableApply {
+                    world,
+                    request,
+                    scope,
+                    approved,
+                    lock_request,
+                    stop,
+                    supervisor,
+                };
+                let (last, outcome) =
+                    apply.run(on_step, on_lock, |it| on_event(ReconcileEvent::Replan(it))).await;
+                (Cow::Owned(last), outcome)
+            }
+            None => {
+                let on_step = |event: &StepEvent| on_step(approved, event);
+                let outcome = apply::run_supervised(
+                    world,
+                    approved,
+                    lock_request,
+                    stop,
+                    supervisor,
+                    on_step,
+                    on_lock,
+                )
+                .await;
+                (Cow::Borrowed(approved), outcome)
+            }
+        };
+        let is_complete = outcome.is_complete(&last);
+        let plan = if is_complete { approved } else { &*last };
+        on_event(ReconcileEvent::Applied { plan, outcome: &outcome, is_complete });
+        let detail = outcome.reasons(&last).join("; ");
+        let end = if is_complete {
+            ReconcileEnd::Complete
+        } else if stop.load(Ordering::Relaxed) || outcome.was_interrupted() {
+            ReconcileEnd::Interrupted
+        } else {
+            ReconcileEnd::Halted(Box::new(outcome))
+        };
+        if let Err(why) = supervisor.end(&end, &detail).await {
+            on_event(ReconcileEvent::NotRecorded(&why));
+        }
+        end
+    }
+}

@@ -1,0 +1,184 @@
+//! Resumes an apply whose plan became stale. The new plan runs without a prompt if it does nothing beyond the approved plan.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use crate::apply::event::{ReplanEvent, StepEvent};
+use crate::apply::lock_guard::{LockEvent, LockRequest};
+use crate::apply::{
+    ApplyOutcome, StepOutcome, Supervisor, {self},
+};
+use crate::observed::ReadScope;
+use crate::plan::selection::Selection;
+use crate::plan::step::{Action, Step, StepId};
+use crate::plan::{Plan, Refusal};
+use crate::survey::{
+    PlanRequest, requested, {self},
+};
+use crate::world::World;
+
+/// The most replans in one apply. Dependent changes need a few replans; more indicate a conflict with another writer.
+pub const REPLANS_MAX: usize = 5;
+
+/// How long to keep replanning while the new plan is refused. Plans can be refused until a restarted, previously removed member
+/// has joined, which takes an IoTDB DataNode up to a minute.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(120);
+
+const REPLAN_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The part of a stack that an apply covers.
+#[derive(Clone, Copy, Debug)]
+pub enum ApplyScope<'a> {
+    Selected(&'a Selection),
+    /// The replacement of the member with this pod name.
+    Replacement(&'a str),
+}
+
+/// An apply that replans automatically.
+#[derive(Clone, Copy)]
+pub struct ResumableApply<'a> {
+    pub world: &'a dyn World,
+    pub request: &'a PlanRequest<'a>,
+    pub scope: ApplyScope<'a>,
+    pub approved: &'a Plan,
+    pub lock_request: &'a LockRequest,
+    pub stop: &'a AtomicBool,
+    pub supervisor: &'a dyn Supervisor,
+}
+
+impl ResumableApply<'_> {
+    /// Executes the approved plan, replanning whenever it becomes stale. Returns the last plan and its outcome, with the
+    /// outputs of all plans.
+    pub async fn run(
+        &self,
+        mut on_event: impl FnMut(&Plan, &StepEvent),
+        mut on_lock_event: impl FnMut(&LockEvent),
+        mut on_replan: impl FnMut(ReplanEvent<'_>),
+    ) -> (Plan, ApplyOutcome) {
+        let (mut plan, mut replans, mut outputs) = (self.approved.clone(), 0, BTreeMap::new());
+        loop {
+            let events = |event: &StepEvent| on_event(&plan, event);
+            let running = apply::run_supervised(
+                self.world,
+                &plan,
+                self.lock_request,
+                self.stop,
+                self.supervisor,
+                events,
+                &mut on_lock_event,
+            );
+            let mut outcome = running.await;
+            outputs.append(&mut outcome.outputs);
+            outcome.outputs.clone_from(&outputs);
+            let stopped = self.stop.load(Ordering::Relaxed) || replans == REPLANS_MAX;
+            let Some(why) = stale_reason(&outcome).filter(|_| !stopped) else {
+                return (plan, outcome);
+            };
+            match self.replan((&plan, &outcome), &mut on_replan).await {
+                Ok(remaining) if !self.may_continue(&remaining, &outcome) => {
+                    return (plan, outcome);
+                }
+                Ok(remaining) => {
+                    on_replan(ReplanEvent::Resumed { why, plan: &remaining });
+                    // Each restart of a long rollout may stall replication once, so a replan that makes progress is not counted.
+                    replans += usize::from(disruptions(&remaining) >= disruptions(&plan));
+                    plan = remaining;
+                }
+                Err(reason) => {
+                    on_replan(ReplanEvent::Aborted(&reason));
+                    return (plan, outcome);
+                }
+            }
+        }
+    }
+
+    /// True if the apply may continue with a new plan. A member replacement continues only to clear stalled replication, and only
+    /// if no deletion repeats, because a repeated deletion would hit an object of the new member.
+    fn may_continue(&self, remaining: &Plan, outcome: &ApplyOutcome) -> bool {
+        let clears_stall = |(id, step): (&StepId, &Step)| step.clears_stall(id);
+        let repeats = |(id, step): (&StepId, &Step)| {
+            matches!(step.action, Action::Delete { .. }) && outcome.done.contains(id)
+        };
+        matches!(self.scope, ApplyScope::Selected(_))
+            || remaining.steps.iter().any(clears_stall) && !remaining.steps.iter().any(repeats)
+    }
+
+    /// Plans the remaining work, or returns the reason to stop.
+    async fn replan(
+        &self,
+        (last, outcome): (&Plan, &ApplyOutcome),
+        on_replan: &mut impl FnMut(ReplanEvent<'_>),
+    ) -> Result<Plan, String> {
+        let started = self.world.elapsed();
+        let mut pending = last.steps.iter().filter(|(id, _)| !outcome.done.contains(id));
+        let only_waits = pending.all(|(id, step)| step.is_passive() || step.clears_stall(id));
+        loop {
+            let (plan, timeout) = match self.scope {
+                ApplyScope::Selected(selection) => (
+                    survey::plan_selection(self.world, self.request, selection).await,
+                    REFUSAL_TIMEOUT,
+                ),
+                ApplyScope::Replacement(_) if only_waits => {
+                    let stack = &requested::finish_replacement(self.request.stack);
+                    let request = PlanRequest { stack, ..self.request.clone() };
+                    (survey::plan(self.world, &request).await, Duration::ZERO)
+                }
+                // A refusal can mean that the member has recovered. Do not wait for it to fail again.
+                ApplyScope::Replacement(member) => (
+                    survey::plan_replacement(self.world, self.request, member).await,
+                    Duration::ZERO,
+                ),
+            };
+            let plan = plan.map_err(|why| format!("replanning failed: {why}"))?;
+            let mut plan = plan.with_invocation(self.approved.called.clone());
+            plan.basis.stack_file.clone_from(&self.approved.basis.stack_file);
+            let Some(blocked) = plan.refusals.first() else {
+                return match plan.first_unapproved(self.approved) {
+                    None => Ok(plan),
+                    Some(new) => {
+                        Err(format!("the new plan goes beyond what you approved: it {new}"))
+                    }
+                };
+            };
+            let timed_out = self.world.elapsed().saturating_sub(started) >= timeout;
+            if timed_out || self.stop.load(Ordering::Relaxed) {
+                let Refusal { address, reason, .. } = blocked;
+                return Err(format!("the new plan is refused: {address}: {reason}"));
+            }
+            on_replan(ReplanEvent::Retrying(blocked));
+            let until = self.world.elapsed() + REPLAN_INTERVAL;
+            while self.world.elapsed() < until && !self.stop.load(Ordering::Relaxed) {
+                let remaining = until.saturating_sub(self.world.elapsed());
+                self.world.wait_for_change(&ReadScope::default(), remaining).await;
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+}
+
+/// How many steps of a plan restart a member or move data.
+fn disruptions(plan: &Plan) -> usize {
+    plan.steps.values().filter(|step| step.catch_up_before().is_some()).count()
+}
+
+/// Why the plan was stale, if staleness was the only failure.
+fn stale_reason(outcome: &ApplyOutcome) -> Option<&str> {
+    let ApplyOutcome {
+        failed: ended,
+        inventory_error: record,
+        stale,
+        cluster_id_mismatch: stranger,
+        lock_error: not_held,
+        ..
+    } = outcome;
+    if record.is_some() || stranger.is_some() || not_held.is_some() {
+        return None;
+    }
+    let reasons = ended.values().map(|end| match end {
+        StepOutcome::Stale(why) => Some(why.as_str()),
+        _ => None,
+    });
+    let reasons: Vec<&str> = reasons.collect::<Option<_>>()?;
+    stale.as_deref().or_else(|| reasons.first().copied())
+}

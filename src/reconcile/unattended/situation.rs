@@ -1,0 +1,209 @@
+//! Everything that an unattended run knows at one moment.
+
+use std::collections::BTreeSet;
+
+use super::members;
+use crate::desired::unattended::cron_job_key;
+use crate::inventory::control::Control;
+use crate::inventory::history::History;
+use crate::inventory::record::ClusterRecord as _;
+use crate::k8s::object::{ANNOTATION_STACK_DIGEST, Kind, ObjectKey};
+use crate::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
+use crate::observed::usage::VolumeMount;
+use crate::observed::{LiveObject, ReadScope};
+use crate::plan::policy::{Policy, StepKind};
+use crate::plan::{Plan, PlanPurpose};
+use crate::reconcile::journal;
+use crate::stack::{MaintenanceWindow, Repair, Stack, Unattended};
+use crate::survey::{
+    PlanRequest, StackSurvey, {self},
+};
+use crate::world::records::StackRecords;
+
+/// The stack that a CronJob stores.
+pub(super) struct Installation {
+    pub(super) stack: Stack,
+    pub(super) settings: Unattended,
+    pub(super) digest: String,
+    /// When the CronJob was created, in Unix seconds.
+    pub(super) since: i64,
+}
+
+impl Installation {
+    /// An unattended run has no consents.
+    pub(super) fn planning(&self) -> PlanRequest<'_> {
+        PlanRequest {
+            stack: &self.stack,
+            digest: &self.digest,
+            purpose: PlanPurpose::Apply,
+            consents: &[],
+        }
+    }
+}
+
+/// Why a run ends before it has checked the stack.
+pub(super) enum Skip {
+    /// A person is at work, or has paused the runs. Holds a sentence.
+    Yielded(String),
+    /// Holds the error, as a clause.
+    Failed(String),
+}
+
+impl<E: std::error::Error> From<E> for Skip {
+    fn from(error: E) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+pub(super) struct Situation {
+    pub(super) now: i64,
+    pub(super) settings: Unattended,
+    pub(super) installed: i64,
+    pub(super) survey: StackSurvey,
+    /// The plan that `tsinfra apply` would show.
+    pub(super) plan: Plan,
+    pub(super) control: Control,
+    pub(super) history: History,
+    /// The earlier runs that may be finished, each with its number, its kind and its plan.
+    unfinished: Vec<(u64, Repair, Plan)>,
+}
+
+impl Situation {
+    pub(super) async fn observe(
+        records: StackRecords<'_>,
+        installation: &Installation,
+    ) -> Result<Self, Skip> {
+        let StackRecords { world, namespace, stack } = records;
+        let (control, lease) = Self::check_turn(records, installation).await?;
+        let mut plan = survey::plan(world, &installation.planning()).await?;
+        let extend = |scope: &mut ReadScope| {
+            scope.events_in = Some(namespace.to_owned());
+            scope.nodes = !scope.lists.iter().any(|list| list.kind == Kind::Node);
+        };
+        let mut survey = survey::observe(world, &installation.stack, extend).await?;
+        survey::metrics::read(world, &survey.desired, &mut survey.observed).await?;
+        let claims = members::expandable_claims(&survey).filter(|it| it.pod.is_serving());
+        let mounts = claims
+            .filter_map(|it| Some((it.key.clone(), VolumeMount::find(it.pod, it.key)?)))
+            .collect();
+        survey.observed.usage =
+            world.observe(&ReadScope { mounts, ..ReadScope::default() }).await?.usage;
+        let history: History = records.read().await.map_err(Skip::Failed)?;
+        // The observations of an apply's intermediate state would cause false alerts.
+        if Self::check_turn(records, installation).await?.1 != lease {
+            return Err(Skip::Yielded("Another command ran during the check.".to_owned()));
+        }
+        let stopped = members::possibly_stopped(&survey, &control, &history);
+        let pools = stopped.iter().flat_map(|name| &survey.desired.clusters[name].pools);
+        let sets: Vec<&ObjectKey> = pools.map(|pool| &pool.stateful_set).collect();
+        // Restoring the StatefulSet of a stopped cluster would start the cluster.
+        plan.repairs
+            .retain(|id, _| plan.steps[id].action.object().is_none_or(|it| !sets.contains(&it)));
+        let cron_job = cron_job_key(namespace, stack);
+        // An apply that was killed before it stored its stack has approved steps of a different stack.
+        let has_same_stack = |plan: &Plan| {
+            let fields = plan.changes.get(&cron_job).into_iter().flat_map(|it| &it.fields);
+            let mut digests = fields.filter(|it| it.path.contains(ANNOTATION_STACK_DIGEST));
+            digests
+                .all(|it| it.after.as_ref().is_some_and(|digest| *digest == *installation.digest))
+        };
+        let unfinished = journal::unfinished(&history, &control.settled).into_iter();
+        let unfinished = unfinished.filter_map(|(repair, run)| {
+            Some((run.id, repair, journal::stored_plan(run).filter(has_same_stack)?))
+        });
+        let (unfinished, settings) = (unfinished.collect(), installation.settings.clone());
+        Ok(Self {
+            now: world.now(),
+            settings,
+            installed: installation.since,
+            survey,
+            plan,
+            control,
+            history,
+            unfinished,
+        })
+    }
+
+    /// Fails unless the run may act: it is not paused, its stack is current, and no live process holds the lock. Returns the control
+    /// record and the lock's Lease.
+    pub(super) async fn check_turn(
+        records: StackRecords<'_>,
+        installation: &Installation,
+    ) -> Result<(Control, Option<LiveObject>), Skip> {
+        let StackRecords { world, namespace, stack } = records;
+        let keys = [
+            Control::key(namespace, stack),
+            StackLock::key(namespace, stack),
+            cron_job_key(namespace, stack),
+        ];
+        let [control, lease, cron_job] = records.get(keys).await.map_err(Skip::Failed)?;
+        let control = Control::from_config_map(control.as_ref().map(|it| &*it.value))
+            .map_err(Skip::Failed)?;
+        // Clocks may differ, so this only saves a wait. Taking the lock does not depend on any clock.
+        let is_alive = |lock: &StackLock| {
+            world.now().abs_diff(crate::backup::unix_seconds(&lock.renewed))
+                < (LEASE_DURATION + REQUEST_TIMEOUT).as_secs()
+        };
+        let why = match lease.as_ref().and_then(StackLock::from_lease).filter(is_alive) {
+            _ if control.pause.is_some() => "Unattended runs are paused.".to_owned(),
+            Some(lock) => format!("The stack is locked by {}.", lock.holder),
+            None if cron_job.is_none_or(|it| {
+                it.annotation(ANNOTATION_STACK_DIGEST) != Some(&installation.digest)
+            }) =>
+            {
+                "A person has applied a different stack.".to_owned()
+            }
+            None => return Ok((control, lease)),
+        };
+        Err(Skip::Yielded(why))
+    }
+
+    /// Returns the allow-list for those of these kinds of work that the stack allows.
+    pub(super) fn policy(&self, repairs: &[Repair]) -> Policy {
+        let allowed = repairs.iter().filter(|it| self.settings.allow.contains(it));
+        let unfinished = self.unfinished.iter().filter(|(_, repair, _)| repairs.contains(repair));
+        Policy {
+            allow: allowed.copied().map(StepKind::Repair).collect(),
+            unfinished: unfinished.map(|(_, repair, plan)| (*repair, plan.clone())).collect(),
+        }
+    }
+
+    /// Returns the window for a kind of work. An apply that had its own window is finished in that window.
+    pub(super) fn window(&self, repair: Repair) -> Option<MaintenanceWindow> {
+        let approvals =
+            self.unfinished.iter().filter(|it| it.1 == repair && repair == Repair::FinishApproved);
+        let mut runs =
+            approvals.filter_map(|(id, ..)| self.history.runs.iter().find(|it| it.id == *id));
+        runs.find_map(|it| it.window.clone()).or_else(|| self.settings.window.clone())
+    }
+
+    /// Stores what later runs need to know about this observation.
+    pub(super) fn remember(&self, control: &mut Control) {
+        let ailing: BTreeSet<String> = members::ailing(&self.survey).map(|it| it.key).collect();
+        control.first_seen.retain(|key, _| ailing.contains(key));
+        for key in ailing {
+            control.first_seen.entry(key).or_insert(self.now);
+        }
+        control.stopped = members::possibly_stopped(&self.survey, &self.control, &self.history);
+        let mut is_healthy = true;
+        for (name, cluster) in &self.survey.desired.clusters {
+            match members::is_in_sync(&self.survey, cluster) {
+                Some(true) => drop(control.in_sync.insert(name.clone())),
+                Some(false) => drop(control.in_sync.remove(name)),
+                None => {
+                    is_healthy &=
+                        self.survey.observed.shutdown(&self.survey.stack.name, name).is_some()
+                }
+            }
+        }
+        // While a member is down, the plan may lack steps that can be planned only later.
+        for (id, _, approved) in
+            self.unfinished.iter().filter(|_| is_healthy && self.plan.refusals.is_empty())
+        {
+            let mut remaining =
+                self.plan.steps_approved_by(approved).into_iter().map(|id| &self.plan.steps[id]);
+            control.settled.extend(remaining.all(|step| step.is_passive()).then_some(*id));
+        }
+        control.settled.retain(|id| self.history.runs.iter().any(|run| run.id == *id));
+    }
+}

@@ -1,0 +1,182 @@
+//! Decides which work is due. A task only names what to plan; the allow-list then decides about the plan's steps.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::members::{
+    Ailment, ExpandableClaim, {self},
+};
+use super::situation::Situation;
+use crate::backup::cache;
+use crate::inventory::control::Control;
+use crate::k8s::object::ObjectKey;
+use crate::plan::actions::expansion::bytes;
+use crate::plan::graph::StepGraph;
+use crate::plan::selection::{Address, Selection};
+use crate::plan::step::StepId;
+use crate::planner::facts::databases::replication::unrepaired;
+use crate::stack::quantity::Quantity;
+use crate::stack::{BackupSpec, Repair};
+
+/// How long a member must be stuck before it is restarted, in seconds. A long garbage collection ends sooner.
+const STUCK_SECONDS: u64 = 600;
+
+/// The shortest time between two replacements in a stack, in seconds.
+const REPLACEMENT_INTERVAL_SECONDS: u64 = 86_400;
+
+/// The usage from which a volume is expanded. IoTDB and TDengine stop writing with about 5% left.
+pub(super) const FULL_PERCENT: u64 = 80;
+
+const GIB: u64 = 1 << 30;
+
+/// The key of [`Control::last_done`] for replacements.
+pub(super) const REPLACEMENT: &str = "replacement";
+
+#[derive(Clone, Debug)]
+pub(super) struct Task {
+    pub(super) repair: Repair,
+    pub(super) work: Work,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Work {
+    Converge(Selection),
+    Restart(String),
+    Replace(String),
+    Expand(BTreeMap<ObjectKey, String>),
+    /// A backup or a drill, with the name of its `[backup.NAME]`.
+    Scheduled(String),
+    /// The work is needed, but a condition rules it out. Holds the explanation.
+    Blocked(String),
+}
+
+pub(super) fn due(repair: Repair, situation: &Situation) -> Vec<Task> {
+    let mut work: Vec<Work> = Vec::from_iter(selection(repair, situation).map(Work::Converge));
+    let has_lasted = |key: &str, seconds: u64| {
+        situation
+            .control
+            .first_seen
+            .get(key)
+            .is_some_and(|since| since.saturating_add_unsigned(seconds) <= situation.now)
+    };
+    let ailing = |ailment: Ailment, seconds: u64| {
+        members::ailing(&situation.survey)
+            .filter(move |it| it.ailment == ailment && has_lasted(&it.key, seconds))
+    };
+    let backups = situation.survey.stack.backups.values();
+    match repair {
+        // These are parts of the ordinary plan.
+        Repair::RestoreObjects
+        | Repair::FinishApproved
+        | Repair::RenewCertificates
+        | Repair::SeparateReplicas => {}
+        Repair::RestartStuck => {
+            work.extend(ailing(Ailment::Stuck, STUCK_SECONDS).map(|it| Work::Restart(it.name)))
+        }
+        // An unfinished replacement is already in `work`.
+        Repair::ReplaceMember if !work.is_empty() => {}
+        Repair::ReplaceMember => {
+            let lost = ailing(Ailment::Lost, situation.settings.replace_after_seconds).next();
+            work.extend(lost.map(|it| replacement(situation, &it)));
+        }
+        Repair::ExpandVolumes => {
+            let claims = members::expandable_claims(&situation.survey);
+            let sizes = claims
+                .filter_map(|it| Some((it.key.clone(), larger_size(situation, &it)?.to_string())));
+            work.extend(sizes.map(|size| Work::Expand([size].into())));
+        }
+        Repair::Backup | Repair::Drill => work.extend(
+            backups
+                .filter(|it| is_scheduled(repair, it, situation))
+                .map(|it| Work::Scheduled(it.name.clone())),
+        ),
+    }
+    work.into_iter().map(|work| Task { repair, work }).collect()
+}
+
+/// Selects the part of the ordinary plan that consists of `repair` alone, as `--target` and `--exclude` would. A change that waits
+/// for a person therefore does not hold up an unrelated repair.
+fn selection(repair: Repair, situation: &Situation) -> Option<Selection> {
+    let plan = &situation.plan;
+    // The backup before a risky step belongs to that step.
+    if plan.steps.is_empty() || matches!(repair, Repair::Backup | Repair::Drill) {
+        return None;
+    }
+    let unapproved = situation.policy(&[repair]).unapproved(plan);
+    let blocked = StepGraph::new(&plan.steps).with_dependents(unapproved.iter().copied());
+    let objects = |ids: &mut dyn Iterator<Item = &StepId>| -> BTreeSet<&ObjectKey> {
+        ids.map(|id| &plan.steps[id])
+            .filter(|it| !it.is_passive())
+            .filter_map(|it| it.action.object())
+            .collect()
+    };
+    let excluded = objects(&mut unapproved.iter().copied());
+    let targets = &objects(&mut plan.steps.keys().filter(|id| !blocked.contains(*id))) - &excluded;
+    let addresses =
+        |keys: BTreeSet<&ObjectKey>| keys.into_iter().cloned().map(Address::Object).collect();
+    match (targets.is_empty(), unapproved.is_empty() && repair == Repair::FinishApproved) {
+        (true, _) => None,
+        (false, true) => Some(Selection::default()),
+        (false, false) => Some(Selection {
+            targets: addresses(targets),
+            excludes: addresses(excluded),
+            ..Selection::default()
+        }),
+    }
+}
+
+fn replacement(situation: &Situation, member: &members::AilingMember<'_>) -> Work {
+    let (name, database) = (&member.name, &member.cluster.database);
+    let last = situation.control.last_done.get(REPLACEMENT);
+    let is_damaged = unrepaired(&situation.survey.observed, database).iter().any(|it| it != name);
+    let why = if is_damaged || !situation.control.in_sync.contains(&database.cluster) {
+        "the other replicas were not known to be in sync before the failure"
+    } else if last
+        .is_some_and(|it| it.saturating_add_unsigned(REPLACEMENT_INTERVAL_SECONDS) > situation.now)
+    {
+        "another member was replaced in the last 24 hours"
+    } else {
+        return Work::Replace(name.clone());
+    };
+    Work::Blocked(format!(
+        "The Node of {name} was deleted, but {name} is not replaced automatically, because {why}. To replace it now, run \
+         `tsinfra replace STACK {name}`."
+    ))
+}
+
+/// Returns the size for a volume that is filling up: 50% more in whole GiB, up to `max_size`. An expansion in progress keeps its size.
+pub(super) fn larger_size(situation: &Situation, claim: &ExpandableClaim<'_>) -> Option<Quantity> {
+    situation
+        .survey
+        .observed
+        .usage
+        .get(claim.key)?
+        .as_ref()
+        .ok()
+        .filter(|it| it.percent() >= FULL_PERCENT)?;
+    let (request, capacity) =
+        (claim.live.as_claim().request()?, bytes(claim.live.as_claim().capacity()?));
+    if bytes(request) > capacity {
+        return request.parse().ok();
+    }
+    let gibibytes = capacity.saturating_add(capacity / 2).div_ceil(GIB);
+    let larger: Quantity = format!("{gibibytes}Gi").parse().ok()?;
+    Some(larger.min(claim.max_size)).filter(|it| it.bytes() > capacity)
+}
+
+/// True if a scheduled time has passed since the last backup or drill. Several missed times are made up once.
+fn is_scheduled(repair: Repair, backup: &BackupSpec, situation: &Situation) -> bool {
+    let Situation { survey, control, settings, now, installed, .. } = situation;
+    let (schedule, has_subject) = match repair {
+        Repair::Drill => {
+            (&backup.drill, !cache::read(&survey.stack, &survey.observed, backup).is_empty())
+        }
+        _ => (
+            &backup.schedule,
+            survey.observed.shutdown(&survey.stack.name, &backup.cluster).is_none(),
+        ),
+    };
+    let last =
+        control.last_done.get(&Control::schedule_key(repair, &backup.name)).unwrap_or(installed);
+    let next = schedule.as_ref().and_then(|it| it.next_after(*last, &settings.timezone));
+    has_subject && next.is_some_and(|it| it <= *now)
+}
