@@ -22,9 +22,10 @@ impl<'a> Rows<'a> {
     /// The response is a refusal, is missing, is not a table, or is empty.
     pub fn non_empty(query: QuerySpec, answer: Option<&'a Answer>) -> Result<Self, ResponseError> {
         let rows = Self::new(query, answer)?;
-        match rows.is_empty() {
-            true => Err(ResponseError::Empty { statement: query.text.to_owned() }),
-            false => Ok(rows),
+        if rows.is_empty() {
+            Err(ResponseError::Empty { statement: query.text.to_owned() })
+        } else {
+            Ok(rows)
         }
     }
 

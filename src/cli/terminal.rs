@@ -154,9 +154,10 @@ impl<'a> Terminal<'a> {
     fn print_outcome(self, plan: &Plan, outcome: &ApplyOutcome, complete: bool) {
         let screen = self.screen;
         for result in render::backups::results(outcome) {
-            match self.options.json {
-                true => screen.json_line(&render::json::backup_result(result)),
-                false => screen.print(&render::backups::result(result, screen.paint)),
+            if self.options.json {
+                screen.json_line(&render::json::backup_result(result))
+            } else {
+                screen.print(&render::backups::result(result, screen.paint))
             }
         }
         if self.options.json {
@@ -223,10 +224,13 @@ impl EventPrinter<'_> {
                 progress.take().into_iter().for_each(ProgressDisplay::finish);
                 self.terminal.print_outcome(plan, outcome, is_complete);
             }
-            ReconcileEvent::Converged(plan) if !plan.conclusions.is_empty() => match json {
-                true => screen.json_line(&render::json::conclusions(plan)),
-                false => screen.print(&render::outcome::conclusions(plan)),
-            },
+            ReconcileEvent::Converged(plan) if !plan.conclusions.is_empty() => {
+                if json {
+                    screen.json_line(&render::json::conclusions(plan))
+                } else {
+                    screen.print(&render::outcome::conclusions(plan))
+                }
+            }
             ReconcileEvent::Converged(plan) if !json && !plan.missing.is_empty() => {
                 let status = plan.effective_invocation().command("status STACK");
                 let note = render::plan::not_running_note(&plan.missing);

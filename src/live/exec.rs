@@ -148,9 +148,10 @@ async fn read_stream(stream: Option<impl AsyncRead + Unpin>) -> Result<String, S
         let read = stream.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes).await;
         read.map_err(|error| format!("reading the command's output: {error}"))?;
     }
-    match bytes.len() as u64 == MAX_OUTPUT_BYTES {
-        true => Err(format!("the command's output exceeds {MAX_OUTPUT_BYTES} bytes")),
-        false => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+    if bytes.len() as u64 == MAX_OUTPUT_BYTES {
+        Err(format!("the command's output exceeds {MAX_OUTPUT_BYTES} bytes"))
+    } else {
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 }
 

@@ -260,10 +260,8 @@ fn refused(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
         let changed = stack.replacen(from, to, 1);
         let slow = "[storage.slow]\nkind = \"csi\"\nprovisioner = \"csi.bed.tsinfra.dev\"\n\
                     reclaim = \"delete\"\n\n[cluster.db]";
-        let changed = match to.contains("slow") {
-            true => changed.replacen("[cluster.db]", slow, 1),
-            false => changed,
-        };
+        let changed =
+            if to.contains("slow") { changed.replacen("[cluster.db]", slow, 1) } else { changed };
         stage.write("changed.toml", &changed);
         transcript.run(&["apply", "changed.toml", "--auto-approve"]);
     }

@@ -41,9 +41,10 @@ impl<'a> Transcript<'a> {
     /// real control plane is never compared with itself.
     pub(crate) fn check(self, name: &str) {
         let path = format!("tests/live/journeys/{name}.txt");
-        match self.stage.target() == ["--sandbox"] {
-            true => golden_file::assert_matches(path, &self.text),
-            false => golden_file::assert_read_only(&[(path.into(), self.text)]),
+        if self.stage.target() == ["--sandbox"] {
+            golden_file::assert_matches(path, &self.text)
+        } else {
+            golden_file::assert_read_only(&[(path.into(), self.text)])
         }
     }
 }
@@ -65,12 +66,11 @@ fn without_target(text: &str, target: &str) -> String {
         }
         let sentence = paragraph.iter().map(|line| line.trim()).collect::<Vec<&str>>().join(" ");
         let sentence = sentence.strip_prefix(first.trim_start()).unwrap_or(&sentence);
-        let _ = match sentence.contains(target) {
-            true => {
-                let sentence = sentence.replace(&format!(" {target}"), "");
-                writeln!(shown, "{}", wrap(&sentence, first, rest))
-            }
-            false => writeln!(shown, "{}", paragraph.join("\n")),
+        let _ = if sentence.contains(target) {
+            let sentence = sentence.replace(&format!(" {target}"), "");
+            writeln!(shown, "{}", wrap(&sentence, first, rest))
+        } else {
+            writeln!(shown, "{}", paragraph.join("\n"))
         };
     }
     shown

@@ -99,9 +99,10 @@ pub async fn run_supervised(
     let (backups, on_event) =
         (backup::Sessions::new(lock_request), RefCell::new(&mut on_event as _));
     let run = ApplyRun { supervisor, world, plan, restarts, first_seen, backups, stop, on_event };
-    match plan.only_reads_databases() {
-        true => run.run_without_lock().await,
-        false => run.run_under_lock(lock_request, &mut on_lock_event).await,
+    if plan.only_reads_databases() {
+        run.run_without_lock().await
+    } else {
+        run.run_under_lock(lock_request, &mut on_lock_event).await
     }
 }
 

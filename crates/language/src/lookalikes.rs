@@ -79,10 +79,7 @@ impl Normalizer<'_> {
             self.word();
         } else {
             self.remaining.next();
-            match is_space(ch) {
-                true => self.pad(ch.len_utf8()),
-                false => self.put(ch, replacement),
-            }
+            if is_space(ch) { self.pad(ch.len_utf8()) } else { self.put(ch, replacement) }
         }
         true
     }

@@ -344,9 +344,10 @@ impl<'t> ModuleExpander<'_, 't> {
             return None;
         }
         if level.chain.len() >= DEPTH_MAX || self.instance_names.len() > INSTANCES_MAX {
-            let message = match self.instance_names.len() > INSTANCES_MAX {
-                true => format!("the stack has more than {INSTANCES_MAX} module instances"),
-                false => format!("modules are nested more than {DEPTH_MAX} levels deep"),
+            let message = if self.instance_names.len() > INSTANCES_MAX {
+                format!("the stack has more than {INSTANCES_MAX} module instances")
+            } else {
+                format!("modules are nested more than {DEPTH_MAX} levels deep")
             };
             self.findings.report_module_error(error_at_source(
                 message,

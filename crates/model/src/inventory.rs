@@ -225,9 +225,10 @@ impl Inventory {
         let kinds: Vec<String> = kinds.into_iter().collect();
         let state = Self { format: self.required_format(INVENTORY_FORMAT), ..self.clone() };
         let state = sealed::seal(json!(state)).to_string();
-        let (plain, packed) = match state.len() <= compression::UNCOMPRESSED_MAX {
-            true => (state, None),
-            false => (compressed_placeholder(), Some(compression::compress(&state))),
+        let (plain, packed) = if state.len() <= compression::UNCOMPRESSED_MAX {
+            (state, None)
+        } else {
+            (compressed_placeholder(), Some(compression::compress(&state)))
         };
         let mut map = json!({
             "apiVersion": "v1",

@@ -129,9 +129,10 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
     draft.findings.merge(rules::objects::job_images::report(&draft));
     // Unused consents are known only after all rules have run.
     draft.findings.merge(consent::warn_unused(input, &draft));
-    let parts = match selection.is_all() {
-        true => ObjectOwners::new(),
-        false => parts::parts(input.stack, input.desired, input.observed),
+    let parts = if selection.is_all() {
+        ObjectOwners::new()
+    } else {
+        parts::parts(input.stack, input.desired, input.observed)
     };
     let note_objects = std::mem::take(&mut draft.findings.note_objects);
     let full_plan = stopped_clusters::hold_back(input, draft.finish(input, state::current(input)));

@@ -73,9 +73,10 @@ pub fn next(
     let StackSurvey { stack, observed, .. } = survey;
     let lease = observed.objects.get(&StackLock::key(&stack.namespace, &stack.name));
     if let Some(lock) = lease.and_then(StackLock::from_lease) {
-        return match is_holder_alive(&lock, now) {
-            true => outage_during(&lock, survey, invocation),
-            false => Some(after_dead_holder(&lock, invocation)),
+        return if is_holder_alive(&lock, now) {
+            outage_during(&lock, survey, invocation)
+        } else {
+            Some(after_dead_holder(&lock, invocation))
         };
     }
     let for_problem = next_for_problem(survey, plan, invocation, now);
@@ -178,9 +179,10 @@ fn outage_during(
 /// StatefulSet, whose members may have been destroyed on purpose.
 fn command_for_plan(plan: &Plan) -> &'static str {
     let creates = |action: &Action| matches!(action, Action::Create { object, .. } if object.kind == Kind::StatefulSet);
-    match plan.refusals.is_empty() && !plan.steps.values().any(|step| creates(&step.action)) {
-        true => "apply STACK",
-        false => "plan STACK",
+    if plan.refusals.is_empty() && !plan.steps.values().any(|step| creates(&step.action)) {
+        "apply STACK"
+    } else {
+        "plan STACK"
     }
 }
 
@@ -219,9 +221,10 @@ fn diagnostic_command(
     let target = connection(&survey.stack);
     match &problem.member {
         Some(pod) if target != Connection::Sandbox => {
-            let what = match survey.observed.objects.get(pod).is_some_and(pods::is_crashing) {
-                true => format!("logs {} --previous", pod.name),
-                false => format!("describe pod {}", pod.name),
+            let what = if survey.observed.objects.get(pod).is_some_and(pods::is_crashing) {
+                format!("logs {} --previous", pod.name)
+            } else {
+                format!("describe pod {}", pod.name)
             };
             kubectl(&target, &survey.stack.namespace, &what)
         }

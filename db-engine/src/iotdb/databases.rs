@@ -72,9 +72,10 @@ fn check_path(name: &str) -> Option<Result<(), Unsupported>> {
         }
     }
     let too_long = format!("must be at most {NAME_LENGTH_MAX} characters");
-    Some(match name.chars().count() > NAME_LENGTH_MAX {
-        true => Err(Unsupported::new(too_long, "choose a shorter name")),
-        false => Ok(()),
+    Some(if name.chars().count() > NAME_LENGTH_MAX {
+        Err(Unsupported::new(too_long, "choose a shorter name"))
+    } else {
+        Ok(())
     })
 }
 

@@ -38,9 +38,10 @@ pub fn drain_statement(
         check_data_nodes_removable(cluster, topology)?;
         check_data_node_state(cluster, address, member)?;
     }
-    let reason = match is_config_node {
-        true => "removing a ConfigNode requires all members to be running",
-        false => "moving regions safely requires all members to be running",
+    let reason = if is_config_node {
+        "removing a ConfigNode requires all members to be running"
+    } else {
+        "moving regions safely requires all members to be running"
     };
     require_others_running(topology, address, reason)?;
     if is_config_node {

@@ -212,8 +212,9 @@ pub fn check_setting_name(setting: &str) -> Result<(), String> {
     let rule =
         "the IoTDB image accepts only setting names that consist of `a` to `z`, `0` to `9` and `_`";
     let suggestion = setting.to_lowercase().replace(['-', '.', ' '], "_");
-    match is_valid(&suggestion) {
-        true => Err(format!("{rule}. Did you mean `{suggestion}`?")),
-        false => Err(rule.to_owned()),
+    if is_valid(&suggestion) {
+        Err(format!("{rule}. Did you mean `{suggestion}`?"))
+    } else {
+        Err(rule.to_owned())
     }
 }

@@ -148,10 +148,7 @@ fn replicas_not_running(
         *has_leader.entry(*region).or_default() |= roles[at] == "Leader" && !is_down;
         if member.state == MemberState::Running && state(statuses[at]) != MemberState::Running {
             let message = format!("region {region} on {} is {}", host(address), statuses[at]);
-            match is_moving(statuses[at]) {
-                true => migrating.push(message),
-                false => down.push(message),
-            }
+            if is_moving(statuses[at]) { migrating.push(message) } else { down.push(message) }
         }
     }
     Ok((down, migrating))

@@ -98,9 +98,12 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         None => cluster.durability == Some(Durability::Async),
     };
     let serves_tls = cluster.serves_tls && pool.role != Role::Control;
-    let ready = |failures| match serves_tls {
-        true => tls::probe(tcp(kind.readiness_port, 5, failures), kind.readiness_port),
-        false => tcp(kind.readiness_port, 5, failures),
+    let ready = |failures| {
+        if serves_tls {
+            tls::probe(tcp(kind.readiness_port, 5, failures), kind.readiness_port)
+        } else {
+            tcp(kind.readiness_port, 5, failures)
+        }
     };
     let records_stops = pool.role.stores_data() && is_async;
     Workload {
@@ -273,9 +276,10 @@ pub fn region_capacity(cluster: &ClusterSpec, pool: &PoolSpec, replicas: u64) ->
     let bytes =
         |name: &str, default: u64| setting(name).and_then(|it| it.parse().ok()).unwrap_or(default);
     let schema = bytes("schema_region_ratis_log_appender_buffer_size_max", memory::RATIS_BUFFER);
-    let data = match has_ratis_data_regions(cluster, pool) {
-        true => bytes("data_region_ratis_log_appender_buffer_size_max", memory::RATIS_BUFFER),
-        false => bytes(WAL_BUFFER_SIZE, memory.wal_buffer().unwrap_or(memory::WAL_BUFFER)),
+    let data = if has_ratis_data_regions(cluster, pool) {
+        bytes("data_region_ratis_log_appender_buffer_size_max", memory::RATIS_BUFFER)
+    } else {
+        bytes(WAL_BUFFER_SIZE, memory.wal_buffer().unwrap_or(memory::WAL_BUFFER))
     };
     let reserved = replicas.saturating_mul(schema.max(data));
     memory.region_buffer_bytes().saturating_sub(reserved).checked_div(data)

@@ -106,9 +106,10 @@ pub(super) fn command(program: &ServerBinary, text: &str) -> Option<PodCommand> 
         _ => return None,
     };
     let words = iter::once(program.path).chain(text.split(' ')).chain(flags.iter().copied());
-    let endpoint = match text == STATUS.text {
-        true => format!("--url=postgresql://localhost:{PORT}?{STATUS_URL_OPTIONS}"),
-        false => format!("--host=localhost:{PORT}"),
+    let endpoint = if text == STATUS.text {
+        format!("--url=postgresql://localhost:{PORT}?{STATUS_URL_OPTIONS}")
+    } else {
+        format!("--host=localhost:{PORT}")
     };
     let argv = words.chain(["--insecure", &endpoint]).map(str::to_owned).collect();
     Some(PodCommand { container: program.container, argv, parse_response })

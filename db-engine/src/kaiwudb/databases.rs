@@ -119,9 +119,10 @@ pub(super) fn pending_changes(
 
 fn create_change(name: &str, wanted: &DatabaseSpec, replicas: u32) -> DatabaseChange {
     let retentions = wanted.retention_days.map(|days| format!(" RETENTIONS {days}d"));
-    let text = match wanted.is_relational {
-        true => format!("CREATE DATABASE \"{name}\""),
-        false => format!("CREATE TS DATABASE \"{name}\"{}", retentions.unwrap_or_default()),
+    let text = if wanted.is_relational {
+        format!("CREATE DATABASE \"{name}\"")
+    } else {
+        format!("CREATE TS DATABASE \"{name}\"{}", retentions.unwrap_or_default())
     };
     let title = format!("create database `{name}`");
     let because = "the stack declares it and it does not exist";
@@ -143,15 +144,16 @@ fn alter_changes(
     if let Some(observed) =
         observed.filter(|observed| observed.is_relational != wanted.is_relational)
     {
-        let (is, key) = match observed.is_relational {
-            true => (
+        let (is, key) = if observed.is_relational {
+            (
                 "already exists as a relational database, but the stack declares a time-series database",
                 "true",
-            ),
-            false => (
+            )
+        } else {
+            (
                 "already exists as a time-series database, but the stack declares a relational database",
                 "false",
-            ),
+            )
         };
         return Err(Unsupported::new(
             format!("database `{name}` {is}"),

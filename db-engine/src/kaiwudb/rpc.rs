@@ -202,9 +202,10 @@ fn read_status(status: i64, text: &str, _message: &[u8]) -> Result<Answer, Strin
 }
 
 fn read_bootstrap(status: i64, text: &str, message: &[u8]) -> Result<Answer, String> {
-    match ALREADY_INITIALIZED.iter().any(|known_error| text.contains(known_error)) {
-        true => Ok(Answer::Accepted),
-        false => read_status(status, text, message),
+    if ALREADY_INITIALIZED.iter().any(|known_error| text.contains(known_error)) {
+        Ok(Answer::Accepted)
+    } else {
+        read_status(status, text, message)
     }
 }
 

@@ -14,12 +14,11 @@ use crate::statement::{HIDDEN, Statement};
 impl EngineSettings for Kaiwudb {
     fn check_setting_name(&self, setting: &str) -> Result<(), String> {
         let fits = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '_');
-        match setting.chars().all(fits) && setting.contains('.') {
-            true => Ok(()),
-            false => {
-                Err("use a name that `SHOW ALL CLUSTER SETTINGS` lists, such as `server.time_until_store_dead`"
+        if setting.chars().all(fits) && setting.contains('.') {
+            Ok(())
+        } else {
+            Err("use a name that `SHOW ALL CLUSTER SETTINGS` lists, such as `server.time_until_store_dead`"
                     .to_owned())
-            }
         }
     }
 
@@ -117,17 +116,13 @@ fn set_change(
     normalized: String,
 ) -> DatabaseChange {
     let is_plain = sample.parse::<f64>().is_ok() || sample.parse::<bool>().is_ok();
-    let written = match is_plain {
-        true => normalized.clone(),
-        false => format!("'{}'", value.replace('\'', "''")),
-    };
+    let written =
+        if is_plain { normalized.clone() } else { format!("'{}'", value.replace('\'', "''")) };
     let start = Statement::change(statement_start(name));
-    let (statement, value, current) = match looks_secret(name, value) || looks_secret(name, current)
-    {
-        true => {
-            (start.sensitive(&written), HIDDEN, if current.is_empty() { current } else { HIDDEN })
-        }
-        false => (start.then(&written), value, current),
+    let (statement, value, current) = if looks_secret(name, value) || looks_secret(name, current) {
+        (start.sensitive(&written), HIDDEN, if current.is_empty() { current } else { HIDDEN })
+    } else {
+        (start.then(&written), value, current)
     };
     let (text, current) =
         (statement.redacted(), if current.is_empty() { "not set" } else { current });

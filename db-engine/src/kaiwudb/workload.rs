@@ -102,9 +102,10 @@ fn command(
 ) -> Vec<String> {
     let join = seeds(&cluster.seed_host).map(|host| format!("{host}:{PORT}"));
     let begin = [
-        match cluster.is_insecure {
-            true => "--insecure".to_owned(),
-            false => format!("--certs-dir={}", program.certificates),
+        if cluster.is_insecure {
+            "--insecure".to_owned()
+        } else {
+            format!("--certs-dir={}", program.certificates)
         },
         format!("--listen-addr=0.0.0.0:{PORT}"),
         format!("--advertise-addr=$({host}):{PORT}"),

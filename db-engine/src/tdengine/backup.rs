@@ -117,9 +117,12 @@ fn check_name(name: &str) -> Result<(), String> {
 
 /// Returns a different directory name for each database.
 fn directory(database: &str) -> String {
-    let encode = |byte: u8| match byte.is_ascii_alphanumeric() {
-        true => char::from(byte).to_string(),
-        false => format!("-{byte:02x}"),
+    let encode = |byte: u8| {
+        if byte.is_ascii_alphanumeric() {
+            char::from(byte).to_string()
+        } else {
+            format!("-{byte:02x}")
+        }
     };
     format!("db-{}", database.bytes().map(encode).collect::<String>())
 }

@@ -253,10 +253,8 @@ fn alter_database(
     can_split: bool,
 ) -> Result<Vec<DatabaseChange>, Unsupported> {
     // If vgroups can be split, the database may have more than it was created with.
-    let fits = |groups: u32| match can_split {
-        true => groups <= observed.groups,
-        false => groups == observed.groups,
-    };
+    let fits =
+        |groups: u32| if can_split { groups <= observed.groups } else { groups == observed.groups };
     if let Some(groups) = wanted.groups.filter(|groups| !fits(*groups)) {
         let plural = if observed.groups == 1 { "" } else { "s" };
         return Err(Unsupported::new(

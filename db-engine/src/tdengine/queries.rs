@@ -49,9 +49,10 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
     let vgroups = Rows::new(VGROUPS, responses.get(6))?;
     let groups = vgroups::stable(&vgroups, &members)?;
     let sole_replicas = vgroups::sole_replicas(&vgroups, &members)?;
-    let replica_map = match vgroups.is_empty() {
-        true => None,
-        false => vgroups::parse_replica_map(&vgroups, &members, &BTreeMap::new()).ok(),
+    let replica_map = if vgroups.is_empty() {
+        None
+    } else {
+        vgroups::parse_replica_map(&vgroups, &members, &BTreeMap::new()).ok()
     };
     let cluster_id = id.to_string();
     let (mut out_of_sync, mut leaderless) =

@@ -17,9 +17,12 @@ const USE_GATEWAY: &str =
 
 impl EngineSettings for Tdengine {
     fn check_setting_name(&self, setting: &str) -> Result<(), String> {
-        check_setting_name(setting).map_err(|rule| match self.is_unsupported_tls_setting(setting) {
-            true => format!("remove this setting: {NO_TLS}. {USE_GATEWAY}"),
-            false => rule,
+        check_setting_name(setting).map_err(|rule| {
+            if self.is_unsupported_tls_setting(setting) {
+                format!("remove this setting: {NO_TLS}. {USE_GATEWAY}")
+            } else {
+                rule
+            }
         })
     }
 

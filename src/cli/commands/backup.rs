@@ -233,9 +233,12 @@ pub(crate) fn drill(
         ReconcileOperation::Converge(&all),
     );
     for backup in backups {
-        let announce = |part: &str| match json {
-            true => screen.json_line(&render::json::drill_part(&backup.name, part)),
-            false => screen.print(&format!("\nDrill of {}: {part}\n\n", backup.address())),
+        let announce = |part: &str| {
+            if json {
+                screen.json_line(&render::json::drill_part(&backup.name, part))
+            } else {
+                screen.print(&format!("\nDrill of {}: {part}\n\n", backup.address()))
+            }
         };
         let request = DrillRequest { backup, id: id.clone(), with_plan: options.with_plan };
         let causes = RefCell::new(Vec::new());

@@ -160,9 +160,10 @@ fn ports_to_forward(
     }
     let forwards: Vec<ForwardedPort> =
         sql.filter(|_| !options.ui).into_iter().chain(ui.filter(|_| !options.sql)).collect();
-    match forwards.is_empty() {
-        true => Err(CommandError::without_help("the cluster has no pool that serves clients")),
-        false => Ok(forwards),
+    if forwards.is_empty() {
+        Err(CommandError::without_help("the cluster has no pool that serves clients"))
+    } else {
+        Ok(forwards)
     }
 }
 
@@ -189,17 +190,19 @@ fn format_addresses(
 ) -> String {
     let addresses = forwards.iter().zip(ports).map(|(forward, port)| {
         let address = format!("{}{}", forward.scheme, port.address());
-        match is_single {
-            true => format!("{address}\n"),
-            false => format!("  {:<8}  {address}\n", forward.heading),
+        if is_single {
+            format!("{address}\n")
+        } else {
+            format!("  {:<8}  {address}\n", forward.heading)
         }
     });
     let addresses: String = addresses.collect();
-    match is_single {
-        true => addresses,
-        false => format!(
+    if is_single {
+        addresses
+    } else {
+        format!(
             "Forwarding local ports to cluster `{cluster}` (press Ctrl-C to stop):\n{addresses}"
-        ),
+        )
     }
 }
 

@@ -82,12 +82,13 @@ pub(crate) fn run(
     let kubeconfig = target.kubeconfig.as_ref().map(|file| file.display().to_string());
     let context =
         target.context.clone().or_else(|| live::current_context(target.kubeconfig.as_deref()));
-    let (connection, declared) = match target.sandbox {
-        true => (Connection::Sandbox, Target::Sandbox),
-        false => (
+    let (connection, declared) = if target.sandbox {
+        (Connection::Sandbox, Target::Sandbox)
+    } else {
+        (
             Connection::Kubernetes { kubeconfig: kubeconfig.clone(), context: context.clone() },
             Target::Kubernetes { kubeconfig, context },
-        ),
+        )
     };
     let world = worlds::open(&connection, None, AccessMode::ReadOnly, screen)?;
     let request = ImportRequest {

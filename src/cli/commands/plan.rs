@@ -110,11 +110,10 @@ pub(crate) fn run(
         saved::write(path, &plan)?;
         if !options.json && !formats.is_html_to_stdout() {
             let path = escape_untrusted(&path.display().to_string());
-            let next_step = match plan.refusals.is_empty() {
-                true => {
-                    format!("To apply exactly this plan, run `tsinfra apply {}`.", quoted(&path))
-                }
-                false => "It cannot be applied because it contains refusals.".to_owned(),
+            let next_step = if plan.refusals.is_empty() {
+                format!("To apply exactly this plan, run `tsinfra apply {}`.", quoted(&path))
+            } else {
+                "It cannot be applied because it contains refusals.".to_owned()
             };
             screen.line(&format!("\nSaved the plan to {path}. {next_step}"));
         }

@@ -35,11 +35,12 @@ pub(crate) fn bytes(path: &Path, max_bytes: u64, help: &str) -> Result<Vec<u8>, 
     let mut bytes = Vec::new();
     let file = std::fs::File::open(path).map_err(read_error)?;
     file.take(max_bytes + 1).read_to_end(&mut bytes).map_err(read_error)?;
-    match bytes.len() as u64 > max_bytes {
-        true => Err(CommandError::without_help(format!(
+    if bytes.len() as u64 > max_bytes {
+        Err(CommandError::without_help(format!(
             "{display_path} exceeds the limit of {max_bytes} bytes"
-        ))),
-        false => Ok(bytes),
+        )))
+    } else {
+        Ok(bytes)
     }
 }
 

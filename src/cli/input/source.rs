@@ -120,14 +120,11 @@ fn parse_stack(
     let fetch = |remote: &RemoteModule| modules.fetch(remote);
     let context = ReadContext { dir: directory_of(path), read: &read, fetch: &fetch, inputs };
     let mut stack = language::read_bytes_with(&name, bytes, &context).map_err(|errors| {
-        match path.ends_with("module.toml") {
-            true => CommandError::new(
+        if path.ends_with("module.toml") {CommandError::new(
                 format!("{name} is a module, not a stack. A module can only be checked with the inputs that a stack \
                      passes to it"),
                 "pass a stack file that uses this module",
-            ),
-            false => CommandError::Stack(Box::new(errors)),
-        }
+            )} else {CommandError::Stack(Box::new(errors))}
     })?;
     override_target(&mut stack.namespace, &mut stack.target, target)?;
     let invocation = Invocation {

@@ -45,9 +45,10 @@ pub(crate) fn run(
 ) -> Result<Exit, CommandError> {
     let all = images::of_stack(&source::stack(&options.stack.stack, target)?.stack);
     let names: Vec<&str> = all.keys().map(String::as_str).collect();
-    let results = match options.check {
-        true => modules::images::exist(&names).map_err(CommandError::without_help)?,
-        false => Vec::new(),
+    let results = if options.check {
+        modules::images::exist(&names).map_err(CommandError::without_help)?
+    } else {
+        Vec::new()
     };
     let mut entries: Vec<Value> = Vec::new();
     for (index, (name, image)) in all.iter().enumerate() {

@@ -71,9 +71,10 @@ pub(crate) fn alerts(
             (_, None) => {}
         }
     }
-    screen.print(&match options.prometheus_rule {
-        true => monitoring::prometheus_rule(&stack),
-        false => monitoring::rule_file(&stack),
+    screen.print(&if options.prometheus_rule {
+        monitoring::prometheus_rule(&stack)
+    } else {
+        monitoring::rule_file(&stack)
     });
     Ok(Exit::Success)
 }

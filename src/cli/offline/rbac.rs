@@ -85,11 +85,9 @@ pub(crate) fn service_account(text: &str) -> Result<String, String> {
             && part.chars().all(is_allowed)
     };
     let mut parts = text.splitn(2, [':', '/']);
-    match parts.all(is_name) {
-        true => Ok(text.to_owned()),
-        false => {
-            Err("expected NAME or NAMESPACE:NAME, using lower-case letters, digits and `-`"
-                .to_owned())
-        }
+    if parts.all(is_name) {
+        Ok(text.to_owned())
+    } else {
+        Err("expected NAME or NAMESPACE:NAME, using lower-case letters, digits and `-`".to_owned())
     }
 }

@@ -27,9 +27,10 @@ pub(crate) struct SchemaOptions {
 
 /// Prints the schema.
 pub(crate) fn run(options: &SchemaOptions, screen: &Screen) -> Result<Exit, CommandError> {
-    let schema = match options.module {
-        true => keys::schema("tsinfra module", &keys::module()),
-        false => keys::schema("tsinfra stack", &keys::stack()),
+    let schema = if options.module {
+        keys::schema("tsinfra module", &keys::module())
+    } else {
+        keys::schema("tsinfra stack", &keys::stack())
     };
     screen.json_pretty(&schema);
     Ok(Exit::Success)

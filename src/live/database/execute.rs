@@ -65,9 +65,10 @@ pub(crate) async fn execute(
         }
     }
     // Nothing was sent. A retry may succeed after a member recovers or a new leader is elected.
-    Err(match failures.is_empty() {
-        true => denied("no other member is ready to receive the statement".to_owned()),
-        false => WriteError::Busy(format!("{operation}: {}", summarize_errors(&failures))),
+    Err(if failures.is_empty() {
+        denied("no other member is ready to receive the statement".to_owned())
+    } else {
+        WriteError::Busy(format!("{operation}: {}", summarize_errors(&failures)))
     })
 }
 
@@ -117,9 +118,10 @@ pub(super) async fn open_probed_session<'a, E: Protocol + ?Sized>(
 ) -> Result<Session<'a, E>, QueryError> {
     let probe = async {
         let mut session = Session::new(opened.await?, engine, logins);
-        match engine.needs_majority(statement) {
-            true => session.log_in_with_quorum().await?,
-            false => session.log_in().await.map(|_| ())?,
+        if engine.needs_majority(statement) {
+            session.log_in_with_quorum().await?
+        } else {
+            session.log_in().await.map(|_| ())?
         }
         Ok(session)
     };

@@ -233,9 +233,10 @@ fn parse_url(url: &str) -> Result<Uri, String> {
 
 impl From<ForwardError> for QueryError {
     fn from(failure: ForwardError) -> Self {
-        match failure.is_forbidden {
-            true => Self::AllMembers(failure.message.into()),
-            false => Self::Member(failure.message.into()),
+        if failure.is_forbidden {
+            Self::AllMembers(failure.message.into())
+        } else {
+            Self::Member(failure.message.into())
         }
     }
 }

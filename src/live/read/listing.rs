@@ -140,9 +140,10 @@ fn live_item(
     let text = |name: &str| value["metadata"][name].as_str().unwrap_or_default().to_owned();
     let namespace = kind.is_namespaced().then(|| text("namespace"));
     let key = ObjectKey { kind, namespace, name: text("name") };
-    match kind.info().tracks_managers {
-        false => (key, LiveObject::new(value)),
-        true => (key, LiveObject::with_managers(value, cache.get_or_compute(managed))),
+    if kind.info().tracks_managers {
+        (key, LiveObject::with_managers(value, cache.get_or_compute(managed)))
+    } else {
+        (key, LiveObject::new(value))
     }
 }
 

@@ -67,9 +67,10 @@ pub(crate) fn for_scope<'a>(
     wanted.retain(|collection, _| !reads.iter().any(|read| read.is_unfiltered_list(*collection)));
     for ((kind, namespace), individual) in wanted {
         let size = sizes.get(&kind).copied().unwrap_or(0);
-        match kind.is_listable() && individual.len() >= GETS_MAX.max(size / LIST_ITEMS_PER_GET) {
-            true => reads.push(labelled(kind, namespace, &Labels::new())),
-            false => reads.extend(individual),
+        if kind.is_listable() && individual.len() >= GETS_MAX.max(size / LIST_ITEMS_PER_GET) {
+            reads.push(labelled(kind, namespace, &Labels::new()))
+        } else {
+            reads.extend(individual)
         }
     }
     reads
@@ -81,9 +82,10 @@ fn owner_selector(names: &NameIndex, owner: &ObjectKey) -> String {
         return format!("{LABEL_JOB}={}", owner.name);
     }
     let clusters: Vec<&str> = names.possible_clusters(owner).collect();
-    match clusters.is_empty() {
-        true => String::new(),
-        false => format!("{LABEL_CLUSTER} in ({})", clusters.join(",")),
+    if clusters.is_empty() {
+        String::new()
+    } else {
+        format!("{LABEL_CLUSTER} in ({})", clusters.join(","))
     }
 }
 

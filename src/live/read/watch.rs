@@ -86,13 +86,14 @@ impl Watches {
 
     /// Returns the informer for an object. It covers the object's entire kind if the user may list that kind.
     fn informer(&self, api: &ApiClient, key: &ObjectKey) -> Rc<Informer> {
-        let query = match key.kind.is_listable() {
-            true => list_query(&ListRequest {
+        let query = if key.kind.is_listable() {
+            list_query(&ListRequest {
                 kind: key.kind,
                 namespace: key.namespace.clone(),
                 labels: Labels::new(),
-            }),
-            false => get_query(key),
+            })
+        } else {
+            get_query(key)
         };
         let start = |query: &WatchQuery| Rc::new(Informer::start(api, key.kind, query.clone()));
         Rc::clone(self.informers.borrow_mut().entry(query).or_insert_with_key(start))

@@ -103,12 +103,13 @@ fn idle_skipping_does_not_affect_endless_wait() {
             let left = cluster.keys_of(Kind::Pod);
             assert_eq!(left.len(), 3);
             left.iter().for_each(|pod| cluster.crash(pod, Duration::from_secs(1)));
-            match always_reconciles {
-                true => (0..2 * 600).for_each(|_| {
+            if always_reconciles {
+                (0..2 * 600).for_each(|_| {
                     reset_idle_state(cluster);
                     cluster.advance(Duration::from_millis(500));
-                }),
-                false => cluster.advance(Duration::from_secs(600)),
+                })
+            } else {
+                cluster.advance(Duration::from_secs(600))
             }
         });
         let ready = |pod: &Value| pod["status"]["containerStatuses"][0]["ready"] == true;

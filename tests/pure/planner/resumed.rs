@@ -336,13 +336,14 @@ fn apply_output_matches_golden_file() {
         ("A node fails during the first apply", lose_node_during_first_apply()),
         ("A different user has changed the stack", stale),
     ] {
-        let end = match transcript.is_complete() {
-            true => "(it ends well)\n".to_owned(),
-            false => render::outcome::halted(
+        let end = if transcript.is_complete() {
+            "(it ends well)\n".to_owned()
+        } else {
+            render::outcome::halted(
                 &transcript.plan,
                 &transcript.outcome,
                 render::paint::Paint::default(),
-            ),
+            )
         };
         // The terminal also repeats an unchanged line only once a minute.
         let mut lines = transcript.lines;

@@ -48,14 +48,15 @@ impl Setup {
         let local = format!("kind = \"local\"\nvolumes = [{volumes}]");
         let (schema, data) = self.replicas;
         let small = "resources = { cpu = \"1\", memory = \"4Gi\" }";
-        let cluster = match self.is_tdengine {
-            true => "engine = \"tdengine\"\nversion = \"3.3.6.13\"".to_owned(),
-            false => format!(
+        let cluster = if self.is_tdengine {
+            "engine = \"tdengine\"\nversion = \"3.3.6.13\"".to_owned()
+        } else {
+            format!(
                 "engine = \"iotdb\"\nversion = \"2.0.5\"\n\
                  iotdb = {{ schema_replication = {schema}, data_replication = {data} }}\n\
                  [storage.meta]\n{csi}\n[cluster.db.pool.config]\nrole = \"control\"\nnodes = 1\n\
                  storage = {{ tier = \"meta\", size = \"5Gi\" }}\n{small}"
-            ),
+            )
         };
         let pool = |(name, nodes, zone): &PoolShape| {
             let role = if self.is_tdengine && *name != "a" { "storage" } else { "mixed" };

@@ -130,9 +130,10 @@ impl ClusterSketch {
         let (config_size, data_size, wal_size) =
             (5 + expansions, 20 + 10 * expansions, 5 + expansions);
         let [meta, data, log] = storage.tiers();
-        let wal = match wal {
-            true => format!(", wal = {{ tier = \"{log}\", size = \"{wal_size}Gi\" }}"),
-            false => String::new(),
+        let wal = if wal {
+            format!(", wal = {{ tier = \"{log}\", size = \"{wal_size}Gi\" }}")
+        } else {
+            String::new()
         };
         let mut text = format!(
             "\n[cluster.{name}]\nengine = \"iotdb\"\nversion = \"2.0.5\"\n\

@@ -160,9 +160,10 @@ fn scaled_away_member_without_wal_is_removed() {
 fn remove(world: &MonitoredWorld, keys: &[(Kind, &str)]) {
     world.sandbox.modify_cluster(|cluster| {
         for (kind, name) in keys {
-            let key = match kind.is_namespaced() {
-                true => within(*kind, name),
-                false => ObjectKey::cluster_scoped(*kind, *name),
+            let key = if kind.is_namespaced() {
+                within(*kind, name)
+            } else {
+                ObjectKey::cluster_scoped(*kind, *name)
             };
             cluster.delete(&key);
         }

@@ -15,9 +15,12 @@ fn typed(name: &str, from: &str, to: &str) -> (String, String) {
 #[test]
 fn stack_saved_as_csv_gives_one_error() {
     let text = include_str!("../../../stacks/quickstart.toml");
-    let quoted = |line: &str| match line.contains('"') {
-        true => format!("\"{}\"\n", line.replace('"', "\"\"")),
-        false => format!("{line}\n"),
+    let quoted = |line: &str| {
+        if line.contains('"') {
+            format!("\"{}\"\n", line.replace('"', "\"\""))
+        } else {
+            format!("{line}\n")
+        }
     };
     let table: String = text.lines().map(quoted).collect();
     let errors = language::read("stack.toml", &table).expect_err("a table is not a stack");

@@ -76,9 +76,10 @@ fn no_module_has_a_vague_name() {
 fn disabled_tests(manifest: &str, source: &Source) -> Vec<String> {
     let target = if source.path.ends_with("src/main.rs") { "[bin]]" } else { "lib]" };
     let mut tables = manifest.split("\n[").filter(|table| table.starts_with(target));
-    match tables.any(|table| table.contains("\ntest = false")) {
-        true => source.find(&["#[test]", "#[tokio::test", "#[cfg(test)]"]),
-        false => Vec::new(),
+    if tables.any(|table| table.contains("\ntest = false")) {
+        source.find(&["#[test]", "#[tokio::test", "#[cfg(test)]"])
+    } else {
+        Vec::new()
     }
 }
 

@@ -140,9 +140,10 @@ async fn act(
             return Ok(ActionAttempt::Skipped);
         }
         if let Some(why) = expect::find_violation(step, &observed) {
-            return match expect::is_transient(step, &observed) {
-                true => Ok(ActionAttempt::PreconditionUnmet(why)),
-                false => Err(StepOutcome::Stale(why)),
+            return if expect::is_transient(step, &observed) {
+                Ok(ActionAttempt::PreconditionUnmet(why))
+            } else {
+                Err(StepOutcome::Stale(why))
             };
         }
         // An earlier apply or an operator has already run the statement, and the database would reject a repeat.

@@ -138,9 +138,10 @@ fn startup_progress(set: &ObjectKey, replicas: u32, observed: &Observed) -> Step
         |pod: &LiveObject| pod.as_pod().main_status().is_some_and(|it| it.has_started());
     let running =
         observed.pods_of(set).filter(|(_, pod)| !pod.is_terminating() && has_started(pod)).count();
-    match running >= replicas as usize {
-        true => StepProgress::Done,
-        false => pending(running, replicas as usize, pods::why_not_ready(set, observed)),
+    if running >= replicas as usize {
+        StepProgress::Done
+    } else {
+        pending(running, replicas as usize, pods::why_not_ready(set, observed))
     }
 }
 
@@ -353,8 +354,5 @@ fn join_progress<'a>(
     let joined_count = addresses.len() - missing.len();
     let missing = pods::merge_reasons(missing.into_iter().map(|(_, name, why)| (name, why)));
     let why: Vec<String> = missing.into_iter().chain(leaderless.cloned()).collect();
-    match why.is_empty() {
-        true => StepProgress::Done,
-        false => pending(joined_count, addresses.len(), why),
-    }
+    if why.is_empty() { StepProgress::Done } else { pending(joined_count, addresses.len(), why) }
 }

@@ -133,9 +133,10 @@ impl<'a> StepWait<'a> {
         attempt: &ActionAttempt,
     ) -> Self {
         // The removal was started elsewhere, so a member that is not draining has either been removed or rolled back.
-        let rollback = match *attempt == ActionAttempt::Skipped || step.action == Action::Await {
-            true => RollbackDetector::for_draining_member(),
-            false => RollbackDetector::default(),
+        let rollback = if *attempt == ActionAttempt::Skipped || step.action == Action::Await {
+            RollbackDetector::for_draining_member()
+        } else {
+            RollbackDetector::default()
         };
         Self {
             context,

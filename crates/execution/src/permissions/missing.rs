@@ -82,9 +82,10 @@ fn creates_namespace(plan: &Plan) -> bool {
 
 fn help(plan: &Plan, missing: &[Permission]) -> String {
     // A Role needs an existing namespace.
-    let namespace = match creates_namespace(plan) {
-        true => format!("`kubectl create namespace {}` and ", plan.namespace),
-        false => String::new(),
+    let namespace = if creates_namespace(plan) {
+        format!("`kubectl create namespace {}` and ", plan.namespace)
+    } else {
+        String::new()
     };
     let file = plan.effective_invocation().stack();
     let mut help = format!(

@@ -208,10 +208,7 @@ fn two_mixed_pools_help(engine: EngineKind) -> String {
         let voter = driver(engine).info().terms.voter;
         fixes.push(format!("add a `control` pool for the {voter}s"));
     }
-    match fixes.is_empty() {
-        true => "merge the two pools".to_owned(),
-        false => fixes.join(", or "),
-    }
+    if fixes.is_empty() { "merge the two pools".to_owned() } else { fixes.join(", or ") }
 }
 
 /// Checks that the pool that bootstraps the cluster has a pod for each metadata quorum member. `key` sets the quorum size.

@@ -49,10 +49,7 @@ fn check_same_lifecycle(stack: &Stack, tier_use: &TierUse<'_>, findings: &mut Er
     {
         return;
     }
-    let describe_kind = |tier: &Tier| match tier.is_local() {
-        true => "a local tier",
-        false => "a CSI tier",
-    };
+    let describe_kind = |tier: &Tier| if tier.is_local() { "a local tier" } else { "a CSI tier" };
     let describe_reclaim = |tier: &Tier| match tier.reclaim {
         Reclaim::Retain => "set to `retain`",
         Reclaim::Delete => "set to `delete`",

@@ -82,15 +82,16 @@ fn check_certificates(cluster: &Cluster, findings: &mut ErrorLog) {
         return;
     }
     let credentials_path = ["cluster", &cluster.name, "credentials"];
-    let (message, label) = match cluster.is_insecure {
-        true => (
+    let (message, label) = if cluster.is_insecure {
+        (
             "`credentials` has no effect: without certificates, the database does not check passwords",
             "would not protect the database",
-        ),
-        false => (
+        )
+    } else {
+        (
             "`credentials` has no effect: tsinfra logs in with a client certificate that it issues",
             "not used",
-        ),
+        )
     };
     let error = StackError::new(message)
         .label(findings.key_span(&credentials_path), label)

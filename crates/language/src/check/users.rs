@@ -21,9 +21,10 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
         for pool in cluster.pools.values() {
             let is_non_root = pool.pod.identity.user.is_some_and(|user| user != RunAsUser::Id(0));
             let pool_path = ["cluster", &cluster.name, "pool", &pool.name, "pod", "user"];
-            let span = match findings.is_set(&pool_path) {
-                true => findings.value_span(&pool_path),
-                false => findings.value_span(&["cluster", &cluster.name, "pod", "user"]),
+            let span = if findings.is_set(&pool_path) {
+                findings.value_span(&pool_path)
+            } else {
+                findings.value_span(&["cluster", &cluster.name, "pod", "user"])
             };
             if is_non_root && reported.insert((span.start, span.end)) {
                 let message =

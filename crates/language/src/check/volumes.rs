@@ -332,30 +332,28 @@ fn report_too_few(
 ) {
     let available = count(volumes, "volume", "volumes");
     let has_separate_volumes = uses.iter().any(|tier_use| tier_use.content != VolumeContent::Data);
-    let (message, help) = match has_separate_volumes {
-        false => (
+    let (message, help) = if has_separate_volumes {
+        (
+            format!(
+                "tier {} has only {available}, but the members that use it need {requested}",
+                quoted(tier)
+            ),
+            if uses.iter().any(|tier_use| tier_use.content == VolumeContent::Logs) {
+                "a member's logs need their own volume. Declare more volumes, or reduce `nodes`"
+            } else {
+                "a member's data and its write-ahead log each need their own volume. Declare more volumes, or reduce \
+             `nodes`"
+            },
+        )
+    } else {
+        (
             format!(
                 "tier {} has only {available} for {}",
                 quoted(tier),
                 count(requested, "member", "members")
             ),
             "each member needs its own volume. Declare more volumes, or reduce `nodes`",
-        ),
-        true => (
-            format!(
-                "tier {} has only {available}, but the members that use it need {requested}",
-                quoted(tier)
-            ),
-            match uses.iter().any(|tier_use| tier_use.content == VolumeContent::Logs) {
-                true => {
-                    "a member's logs need their own volume. Declare more volumes, or reduce `nodes`"
-                }
-                false => {
-                    "a member's data and its write-ahead log each need their own volume. Declare more volumes, or reduce \
-             `nodes`"
-                }
-            },
-        ),
+        )
     };
     let mut error = StackError::new(message);
     for tier_use in uses.iter().take(LABELS_MAX) {

@@ -146,15 +146,12 @@ fn option_key(option: &DatabaseOption) -> Key {
 
 pub(crate) fn database_keys(keys: &DatabaseKeys) -> Vec<Key> {
     let replicas = keys.replicas.as_ref().map(|key| replicas_key(key, keys.inherits_replicas));
-    let description = match keys.retention_is_retroactive {
-        true => {
-            "The retention period of the database, in days. Shortening the retention period causes data loss, because \
+    let description = if keys.retention_is_retroactive {
+        "The retention period of the database, in days. Shortening the retention period causes data loss, because \
              older data is deleted, and requires `--consent`."
-        }
-        false => {
-            "The retention period of the database, in days. A new value applies only to tables \
+    } else {
+        "The retention period of the database, in days. A new value applies only to tables \
              that are created afterwards."
-        }
     };
     let keep = keys.retention_key.map(|name| {
         Key::new(name, ValueType::Days, description)

@@ -62,9 +62,10 @@ pub fn search(entries: &[KeyEntry], text: &str) -> Vec<KeyEntry> {
             description.chain(path).filter(|it| !it.is_empty()).map(stem).collect();
         !terms.is_empty() && terms.iter().all(|word| words.contains(word))
     };
-    match named.is_empty() {
-        true => entries.iter().filter(matches_description).cloned().collect(),
-        false => named,
+    if named.is_empty() {
+        entries.iter().filter(matches_description).cloned().collect()
+    } else {
+        named
     }
 }
 
@@ -74,11 +75,10 @@ fn matches_suffix(path: &[&str], words: &[&str]) -> bool {
         return words.is_empty();
     };
     let is_placeholder = last.chars().all(|ch| ch.is_ascii_uppercase());
-    match is_placeholder {
-        true => {
-            !words.is_empty() && matches_suffix(path, words)
-                || matches_suffix(path, &[words, &[*word]].concat())
-        }
-        false => normalize_name(last) == normalize_name(word) && matches_suffix(path, words),
+    if is_placeholder {
+        !words.is_empty() && matches_suffix(path, words)
+            || matches_suffix(path, &[words, &[*word]].concat())
+    } else {
+        normalize_name(last) == normalize_name(word) && matches_suffix(path, words)
     }
 }

@@ -67,9 +67,10 @@ impl ModuleFiles {
                 let dir = tree::join_normalized(from, source);
                 // A fetched module must not read files outside its own root.
                 let mut roots = self.fetched.values().filter_map(|root| root.as_ref().ok());
-                match roots.any(|root| from.starts_with(root) && !dir.starts_with(root)) {
-                    true => Err(format!("{source} is outside the fetched repository or artifact")),
-                    false => Ok(dir),
+                if roots.any(|root| from.starts_with(root) && !dir.starts_with(root)) {
+                    Err(format!("{source} is outside the fetched repository or artifact"))
+                } else {
+                    Ok(dir)
                 }
             }
         }

@@ -193,9 +193,10 @@ fn unknown_name<'a>(
         Some(suggestion) => format!("did you mean `{suggestion}`?"),
         None => {
             let all: Vec<String> = known.take(20).map(|name| format!("`{name}`")).collect();
-            match all.is_empty() {
-                true => format!("no {kind}s are defined here"),
-                false => format!("the available {kind}s are {}", all.join(", ")),
+            if all.is_empty() {
+                format!("no {kind}s are defined here")
+            } else {
+                format!("the available {kind}s are {}", all.join(", "))
             }
         }
     };

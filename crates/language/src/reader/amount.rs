@@ -111,9 +111,10 @@ impl Value<'_> {
         }
         let number = quantity.milli() / 1000;
         let message = format!("{} is too large: {number} CPUs", self.name());
-        let help = match self.is_unitless() {
-            true => format!("did you mean `{number}m`? The suffix `m` means millicores"),
-            false => CPUS_HELP.to_owned(),
+        let help = if self.is_unitless() {
+            format!("did you mean `{number}m`? The suffix `m` means millicores")
+        } else {
+            CPUS_HELP.to_owned()
         };
         self.report_invalid(message, "more than any node has", help, findings);
         None

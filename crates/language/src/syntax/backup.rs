@@ -171,11 +171,10 @@ pub(super) fn read_restore(
     if backup.is_none() && findings.is_reachable(&["backup"]) {
         let known: Vec<String> =
             stack.backups.values().map(|it| format!("`{}`", it.address())).collect();
-        let help = match known.is_empty() {
-            true => {
-                "declare the backup, or set `repository` and `secret` instead of `from`".to_owned()
-            }
-            false => format!("the stack declares {}", known.join(", ")),
+        let help = if known.is_empty() {
+            "declare the backup, or set `repository` and `secret` instead of `from`".to_owned()
+        } else {
+            format!("the stack declares {}", known.join(", "))
         };
         from.report_invalid(
             "`from` names no backup of this stack",

@@ -179,9 +179,10 @@ pub(super) fn read_secret(value: &Value<'_>, findings: &mut ErrorLog) -> Option<
     let subject = if is_shown { quoted(&name) } else { format!("in {}", value.name()) };
     let message = format!("invalid Secret name {subject}: {reason}");
     let error = StackError::new(message).help(names::SUBDOMAIN_HELP);
-    let error = match is_shown {
-        true => error.label_unredacted(value.span(), "invalid value"),
-        false => error.label(value.span(), "invalid value"),
+    let error = if is_shown {
+        error.label_unredacted(value.span(), "invalid value")
+    } else {
+        error.label(value.span(), "invalid value")
     };
     findings.report_invalid(value.path(), error);
     None

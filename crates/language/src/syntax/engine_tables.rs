@@ -125,9 +125,10 @@ fn read_databases(
     let Some(databases) = table.get("database", findings) else { return };
     for (name, value) in databases.named_entries(findings) {
         let plain = || {
-            let help = match keys.reserved_names.contains(&name.as_str()) {
-                true => "choose a different name",
-                false => "use only `a-z`, `0-9` and `_`, and start with a letter",
+            let help = if keys.reserved_names.contains(&name.as_str()) {
+                "choose a different name"
+            } else {
+                "use only `a-z`, `0-9` and `_`, and start with a letter"
             };
             validate_database_name(&name, engine, keys)
                 .map_err(|reason| Unsupported::new(reason, help))
@@ -154,9 +155,10 @@ fn read_database(
     let replicas = if keys.inherits_replicas { cluster.data_replication } else { 1 };
     let mut database = DatabaseSpec { replicas, ..DatabaseSpec::default() };
     if let Some(key) = &keys.replicas {
-        let declared = match keys.inherits_replicas {
-            true => table.get(key.name, findings),
-            false => table.require(key.name, &format!("`{} = 3`", key.name), findings),
+        let declared = if keys.inherits_replicas {
+            table.get(key.name, findings)
+        } else {
+            table.require(key.name, &format!("`{} = 3`", key.name), findings)
         };
         database.replicas =
             declared.and_then(|it| read_count(&it, key, findings)).unwrap_or(replicas);

@@ -139,8 +139,9 @@ fn entries<'a>(
 }
 
 fn sub_path(path: &str) -> Result<(), String> {
-    match path.starts_with('/') || path.split('/').any(|part| part == "..") {
-        true => Err("it is not inside the volume".to_owned()),
-        false => Ok(()),
+    if path.starts_with('/') || path.split('/').any(|part| part == "..") {
+        Err("it is not inside the volume".to_owned())
+    } else {
+        Ok(())
     }
 }

@@ -37,9 +37,12 @@ pub(super) fn read(name: String, value: &Value<'_>, findings: &mut ErrorLog) -> 
     let kind = table.require("kind", "`kind = \"csi\"`", findings);
     let kinds = [("local", StorageType::Local), ("csi", StorageType::Csi)];
     let kind = kind.and_then(|kind| kind.keyword("storage kind", &kinds, findings));
-    let inferred = || match LOCAL_KEYS.iter().any(|key| table.has(key)) {
-        true => StorageType::Local,
-        false => StorageType::Csi,
+    let inferred = || {
+        if LOCAL_KEYS.iter().any(|key| table.has(key)) {
+            StorageType::Local
+        } else {
+            StorageType::Csi
+        }
     };
     if kind.is_none() {
         // Still read the other keys, but exclude the tier from later checks.

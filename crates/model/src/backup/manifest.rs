@@ -109,9 +109,10 @@ impl BackupManifest {
         let is_valid = |files: &MemberFiles| {
             is_plain(&files.snapshot) && files.units.iter().all(|it| is_plain(&it.directory))
         };
-        match manifest.members.values().all(is_valid) {
-            true => Ok(manifest),
-            false => Err(invalid(&"it has an invalid snapshot ID or directory")),
+        if manifest.members.values().all(is_valid) {
+            Ok(manifest)
+        } else {
+            Err(invalid(&"it has an invalid snapshot ID or directory"))
         }
     }
 

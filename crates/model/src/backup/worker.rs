@@ -151,8 +151,9 @@ pub fn cause(errors: &str) -> String {
             messages.push(text);
         }
     }
-    match messages.is_empty() {
-        true => "no response".to_owned(),
-        false => crate::wording::truncate(&messages.join("; "), CAUSE_CHARS_MAX).into_owned(),
+    if messages.is_empty() {
+        "no response".to_owned()
+    } else {
+        crate::wording::truncate(&messages.join("; "), CAUSE_CHARS_MAX).into_owned()
     }
 }

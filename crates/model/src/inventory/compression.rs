@@ -30,8 +30,9 @@ pub fn decompress(compressed: &str) -> Result<Vec<u8>, String> {
     let mut text = Vec::new();
     let read = GzDecoder::new(bytes.as_slice()).take(BYTES_MAX + 1).read_to_end(&mut text);
     read.map_err(|error| error.to_string())?;
-    match text.len() as u64 > BYTES_MAX {
-        true => Err(format!("the uncompressed size exceeds {BYTES_MAX} bytes")),
-        false => Ok(text),
+    if text.len() as u64 > BYTES_MAX {
+        Err(format!("the uncompressed size exceeds {BYTES_MAX} bytes"))
+    } else {
+        Ok(text)
     }
 }

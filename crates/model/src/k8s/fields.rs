@@ -71,9 +71,10 @@ fn collect(
         }
         (Value::Array(list), MergeStrategy::Keyed(keys)) => {
             for child in list {
-                let element = match is_rekeyed(keys, list, counterpart) {
-                    true => PathElement::Index(0),
-                    false => PathElement::keyed(keys, child),
+                let element = if is_rekeyed(keys, list, counterpart) {
+                    PathElement::Index(0)
+                } else {
+                    PathElement::keyed(keys, child)
                 };
                 let counterpart = counterpart.and_then(|it| element.step_into(it));
                 path.0.push(element);

@@ -54,9 +54,10 @@ impl Traffic<'_> {
                 && any_or_empty(&rule["ports"], |port| self.matches_port(port))
         };
         let isolating = || policies.iter().filter(|(_, policy)| isolates(&policy["spec"]));
-        match isolating().any(|(_, policy)| items(&policy["spec"][rules]).iter().any(allows)) {
-            true => Vec::new(),
-            false => isolating().map(|(name, _)| *name).collect(),
+        if isolating().any(|(_, policy)| items(&policy["spec"][rules]).iter().any(allows)) {
+            Vec::new()
+        } else {
+            isolating().map(|(name, _)| *name).collect()
         }
     }
 

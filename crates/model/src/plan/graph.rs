@@ -39,9 +39,10 @@ impl<'a> StepGraph<'a> {
             schedule.finish(next);
             order.push(next);
         }
-        match order.len() == schedule.graph.steps.len() {
-            true => Ok(order),
-            false => Err(schedule.graph.cycle(&order)),
+        if order.len() == schedule.graph.steps.len() {
+            Ok(order)
+        } else {
+            Err(schedule.graph.cycle(&order))
         }
     }
 

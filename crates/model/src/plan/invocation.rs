@@ -58,10 +58,8 @@ impl Invocation {
         while let Some((before, from)) = rest.split_once(COMMAND_PREFIX) {
             let Some((words, after)) = from.split_once('`') else { break };
             let has_placeholder = words.split(' ').any(|word| word == STACK_PLACEHOLDER);
-            let command = match has_placeholder {
-                true => self.command(words),
-                false => format!("tsinfra {words}"),
-            };
+            let command =
+                if has_placeholder { self.command(words) } else { format!("tsinfra {words}") };
             expanded.push_str(&format!("{before}`{command}`"));
             rest = after;
         }
@@ -84,8 +82,9 @@ pub fn kubectl(place: &Connection, namespace: &str, args: &str) -> String {
 
 pub fn quoted(word: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "-_./:=@%+,~".contains(c);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
+    if !word.is_empty() && word.chars().all(is_plain) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
     }
 }

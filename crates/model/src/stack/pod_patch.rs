@@ -85,9 +85,10 @@ impl PodPatch {
         let (mut sidecars, mut init_peak) = (0_u64, 0);
         for container in items(&self.spec, "initContainers") {
             let total = sidecars.saturating_add(request(container));
-            match container["restartPolicy"] == "Always" {
-                true => sidecars = total,
-                false => init_peak = init_peak.max(total),
+            if container["restartPolicy"] == "Always" {
+                sidecars = total
+            } else {
+                init_peak = init_peak.max(total)
             }
         }
         let running = items(&self.spec, "containers").iter().map(request);

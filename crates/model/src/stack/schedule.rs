@@ -143,9 +143,10 @@ impl MaintenanceWindow {
             let wall =
                 DateTime::from(date).checked_add(SignedDuration::from_mins(minutes.into())).ok()?;
             let earlier = zone.to_ambiguous_timestamp(wall).earlier().ok()?;
-            let exact = match zone.to_datetime(earlier) == wall {
-                true => earlier,
-                false => zone.following(earlier).next()?.timestamp(),
+            let exact = if zone.to_datetime(earlier) == wall {
+                earlier
+            } else {
+                zone.following(earlier).next()?.timestamp()
             };
             Some(exact.as_second())
         };

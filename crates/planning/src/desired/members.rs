@@ -98,9 +98,10 @@ pub fn database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
     // Storage members that serve no clients can also respond, so the database stays reachable without the others.
     let all_serve =
         cluster.pools.values().all(|it| it.role == Role::Control || it.role.serves_clients());
-    let labels = match ports.contains(&None) && all_serve {
-        true => labels::serving_selector(stack, cluster),
-        false => labels::cluster_selector(stack, cluster),
+    let labels = if ports.contains(&None) && all_serve {
+        labels::serving_selector(stack, cluster)
+    } else {
+        labels::cluster_selector(stack, cluster)
     };
     DatabaseScope {
         cluster: cluster.name.clone(),

@@ -194,9 +194,10 @@ fn change_cluster(
     plan.findings.merge(versions::check(input, name, cluster));
     let evacuation = redistribute::forecast_evacuation(input, plan, (name, cluster));
     let can_empty = evacuation.as_ref().is_some_and(|it| it.can_empty);
-    let retired = match retired_pools::is_deferred(input, name, cluster) {
-        true => Vec::new(),
-        false => retired_pools::pools(input, name, cluster),
+    let retired = if retired_pools::is_deferred(input, name, cluster) {
+        Vec::new()
+    } else {
+        retired_pools::pools(input, name, cluster)
     };
     let retiring: Vec<ShrinkingPool<'_>> =
         retired.iter().filter_map(|pool| ShrinkingPool::new(input, name, pool)).collect();

@@ -115,9 +115,10 @@ pub fn with_restores(plan: &Plan, mut inventory: Inventory) -> Inventory {
     for (cluster, database, _) in plan.restores() {
         let restoring = &mut inventory.clusters.entry(cluster.to_owned()).or_default().restoring;
         // A recorded restore continues without consent, and drops the tables that its backup lacks.
-        match overwrites {
-            true => restoring.remove(database),
-            false => restoring.insert(database.to_owned()),
+        if overwrites {
+            restoring.remove(database)
+        } else {
+            restoring.insert(database.to_owned())
         };
     }
     inventory

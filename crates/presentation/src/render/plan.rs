@@ -55,9 +55,10 @@ pub fn plan(plan: &Plan, style: Style) -> String {
     }
     text.push_str(&conflicts(plan));
     text.push_str(&steps::list(plan, style.full));
-    text.push_str(&match style.full {
-        true => region_impact::section_in_full(plan),
-        false => region_impact::section(plan),
+    text.push_str(&if style.full {
+        region_impact::section_in_full(plan)
+    } else {
+        region_impact::section(plan)
     });
     text.push_str(&blocked(plan, style.paint));
     text.push_str(&notes(plan));
@@ -87,9 +88,10 @@ pub fn no_changes(plan: &Plan, paint: Paint) -> String {
         PlanPurpose::Apply => {
             let is_unreachable =
                 |it: &DatabaseScope| !plan.basis.databases.contains_key(&it.cluster);
-            let caveat = match plan.databases.iter().any(is_unreachable) {
-                true => " (unverified: a database does not respond)",
-                false => "",
+            let caveat = if plan.databases.iter().any(is_unreachable) {
+                " (unverified: a database does not respond)"
+            } else {
+                ""
             };
             (format!("{what} Stack `{stack}` matches its configuration{caveat}.\n"), "apply")
         }
@@ -334,13 +336,14 @@ pub(super) fn partial_plan_note(plan: &Plan) -> Option<String> {
     let left_out = [(selected.steps_left_out, "step"), (selected.refusals_left_out, "refusal")];
     let counts = left_out.iter().filter(|(number, _)| *number > 0);
     let counts: Vec<String> = counts.map(|(number, what)| count(*number, what)).collect();
-    let left_out = match counts.is_empty() {
-        true => "nothing is".to_owned(),
-        false => format!(
+    let left_out = if counts.is_empty() {
+        "nothing is".to_owned()
+    } else {
+        format!(
             "{} {}",
             counts.join(" and "),
             if left_out[0].0 + left_out[1].0 == 1 { "is" } else { "are" }
-        ),
+        )
     };
     Some(format!(
         "This is a partial plan ({}): {left_out} omitted. After you apply the partial plan, plan the whole stack again.",

@@ -24,9 +24,10 @@ pub fn yaml(stack: &Stack, grant: &Grant) -> String {
     let namespace = &stack.namespace;
     // The name includes the namespace, because stacks with the same name need separate ClusterRoles.
     let name = format!("tsinfra:{namespace}:{}:{purpose}", stack.name);
-    let commands = match grant.plan_only {
-        true => "`tsinfra plan` and `status`",
-        false => "`tsinfra apply`, `destroy` and all other commands",
+    let commands = if grant.plan_only {
+        "`tsinfra plan` and `status`"
+    } else {
+        "`tsinfra apply`, `destroy` and all other commands"
     };
     let mut text = format!(
         "# Minimum permissions that {commands} need for this stack.\n\

@@ -139,11 +139,12 @@ fn claims(observed: &Observed, member: Option<&observed::Member<'_>>) -> String 
         let found = claims.find(|(claim, _)| names.content_of_claim(claim) == Some(content));
         found.map(|(_, live)| *live)
     };
-    let phase = |claim: &LiveObject| match claim.is_terminating()
-        || observed.terminating_volume(claim).is_some()
-    {
-        true => "Terminating".to_owned(),
-        false => claim.as_claim().phase().unwrap_or("?").to_owned(),
+    let phase = |claim: &LiveObject| {
+        if claim.is_terminating() || observed.terminating_volume(claim).is_some() {
+            "Terminating".to_owned()
+        } else {
+            claim.as_claim().phase().unwrap_or("?").to_owned()
+        }
     };
     let size = |claim: &LiveObject| claim.as_claim().request().unwrap_or("?").to_owned();
     let data = find_claim(VolumeContent::Data);
@@ -152,11 +153,13 @@ fn claims(observed: &Observed, member: Option<&observed::Member<'_>>) -> String 
     let additional = VolumeContent::SEPARABLE
         .into_iter()
         .filter_map(|content| Some((content, find_claim(content)?)));
-    let additional =
-        additional.map(|(content, claim)| match data.map(phase) == Some(phase(claim)) {
-            true => format!(", {} {}", content.as_str(), size(claim)),
-            false => format!(", {} {} {}", content.as_str(), phase(claim), size(claim)),
-        });
+    let additional = additional.map(|(content, claim)| {
+        if data.map(phase) == Some(phase(claim)) {
+            format!(", {} {}", content.as_str(), size(claim))
+        } else {
+            format!(", {} {} {}", content.as_str(), phase(claim), size(claim))
+        }
+    });
     std::iter::once(data_cell).chain(additional).collect()
 }
 

@@ -255,9 +255,10 @@ fn write_trials(text: &mut String, result: &RehearsalResult) {
             )
         };
         let faults: Vec<String> = failure.faults.iter().map(fault).collect();
-        match faults.is_empty() {
-            true => write_wrapped(text, "In the fault-free run:", "", "  "),
-            false => write_wrapped(text, &format!("If {}:", faults.join(" and ")), "", "  "),
+        if faults.is_empty() {
+            write_wrapped(text, "In the fault-free run:", "", "  ")
+        } else {
+            write_wrapped(text, &format!("If {}:", faults.join(" and ")), "", "  ")
         }
         for line in &failure.report.violations {
             write_wrapped(text, &truncate(line, MAX_LINE_CHARS), "  ", "    ");

@@ -94,9 +94,10 @@ impl TrialContext {
 
     pub(super) fn check(&self) {
         let (now, mut rules) = (self.sandbox.elapsed(), self.monitor.borrow_mut());
-        match self.is_large && self.checked_at.replace(now) == now {
-            true => self.sandbox.modify_cluster(|cluster| rules.track_lock_write(cluster)),
-            false => self.sandbox.modify_cluster(|cluster| rules.check_invariants(cluster)),
+        if self.is_large && self.checked_at.replace(now) == now {
+            self.sandbox.modify_cluster(|cluster| rules.track_lock_write(cluster))
+        } else {
+            self.sandbox.modify_cluster(|cluster| rules.check_invariants(cluster))
         }
     }
 

@@ -356,9 +356,10 @@ pub(super) fn execute(
     let sim = cluster.databases.get_mut(&name).ok_or_else(no_recipient)?;
     // A database without a majority may still accept a change and execute it much later.
     let engine = driver(scope.engine);
-    let probe_response = match engine.needs_majority(statement) {
-        true => sim.answer(&address, &engine.info().majority_probe, now),
-        false => None,
+    let probe_response = if engine.needs_majority(statement) {
+        sim.answer(&address, &engine.info().majority_probe, now)
+    } else {
+        None
     };
     if let Some(Answer::Refused { code, message }) = probe_response {
         let why = format!("the database cannot accept changes now (code {code}): {message}");

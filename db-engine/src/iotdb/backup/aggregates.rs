@@ -69,9 +69,10 @@ pub(super) fn time_bounds(
 
 /// The count of a column, followed by the aggregates of its values.
 fn expressions(database: &DatabaseDefinition, column: &ColumnShape) -> Vec<String> {
-    let name = match is_tree_model(&database.name) {
-        true => column.name.clone(),
-        false => sql::identifier(&column.name),
+    let name = if is_tree_model(&database.name) {
+        column.name.clone()
+    } else {
+        sql::identifier(&column.name)
     };
     let values = match column.kind {
         ValueKind::Number => vec![format!("avg({name})"), format!("stddev_pop({name})")],

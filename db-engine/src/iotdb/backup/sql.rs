@@ -37,9 +37,10 @@ pub(in crate::iotdb) fn is_below(path: &str, parent: &str) -> bool {
 
 /// Returns what a query reads from: a table, or a tree-model database.
 pub(super) fn source(database: &DatabaseDefinition, table: &TableShape) -> String {
-    match is_tree_model(&database.name) {
-        true => database.name.clone(),
-        false => format!("{}.{}", identifier(&database.name), identifier(&table.name)),
+    if is_tree_model(&database.name) {
+        database.name.clone()
+    } else {
+        format!("{}.{}", identifier(&database.name), identifier(&table.name))
     }
 }
 

@@ -52,9 +52,10 @@ pub(super) fn add_definitions(
             listed.values(["TableName", "TTL(ms)"])?.into_iter().zip(&listed.table.rows)
         {
             let table = table.as_str().ok_or_else(|| listed.invalid("TableName"))?;
-            match kinds.and_then(|at| row.get(at)?.as_str()).is_some_and(|it| it.contains("VIEW")) {
-                true => all.omitted.push(format!("the view {name}.{table}")),
-                false => drop(tables.insert((table, sql::ttl_millis(ttl)))),
+            if kinds.and_then(|at| row.get(at)?.as_str()).is_some_and(|it| it.contains("VIEW")) {
+                all.omitted.push(format!("the view {name}.{table}"));
+            } else {
+                tables.insert((table, sql::ttl_millis(ttl)));
             }
         }
         answers.require(tables.iter().map(|(table, _)| describe(name, table)))?;

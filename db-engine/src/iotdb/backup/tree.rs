@@ -104,11 +104,10 @@ fn series_queries(
 ) -> Vec<Statement> {
     let count = answers.table(&overview_queries(name)[0]).ok();
     let count = count.and_then(|it| it.table.rows.first()?.first()?.as_u64());
-    match count.is_some_and(|count| count <= SERIES_PER_RESPONSE) {
-        true => vec![Statement::read(format!("SHOW TIMESERIES {name}.**"))],
-        false => {
-            devices.keys().map(|it| Statement::read(format!("SHOW TIMESERIES {it}.*"))).collect()
-        }
+    if count.is_some_and(|count| count <= SERIES_PER_RESPONSE) {
+        vec![Statement::read(format!("SHOW TIMESERIES {name}.**"))]
+    } else {
+        devices.keys().map(|it| Statement::read(format!("SHOW TIMESERIES {it}.*"))).collect()
     }
 }
 
@@ -181,14 +180,15 @@ fn add_series(
         }
         // A client has created the device since the devices were listed. `LOAD` creates its series.
         let Some(device) = devices.get(parent) else { continue };
-        let create = match device.is_aligned {
-            true => format!(
+        let create = if device.is_aligned {
+            format!(
                 "CREATE ALIGNED TIMESERIES {parent}({})",
                 measurement([name, &data_type, &encoding, &compression])
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "CREATE TIMESERIES {path} WITH DATATYPE={data_type}, ENCODING={encoding}, COMPRESSOR={compression}"
-            ),
+            )
         };
         if device.template.is_empty() {
             define(format!("series {path} {data_type}"), create);

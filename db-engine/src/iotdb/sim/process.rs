@@ -45,9 +45,10 @@ impl Simulation for IotdbSim {
         let is_sync = process.value(WAL_MODE) == "SYNC";
         if is_sync != self.rows.synchronous.contains(&process.address) {
             let synchronous = Arc::make_mut(&mut self.rows.synchronous);
-            match is_sync {
-                true => synchronous.insert(process.address.clone()),
-                false => synchronous.remove(&process.address),
+            if is_sync {
+                synchronous.insert(process.address.clone())
+            } else {
+                synchronous.remove(&process.address)
             };
         }
         let is_config_node = process.kind == ProcessKind::ConfigNode;

@@ -58,10 +58,7 @@ impl Regions {
         let mut counts = vec![(0, 0); nodes.len()];
         for region in self.0.iter() {
             for index in region.holders().filter_map(|node| nodes.binary_search(&node).ok()) {
-                match region.is_schema {
-                    true => counts[index].0 += 1,
-                    false => counts[index].1 += 1,
-                }
+                if region.is_schema { counts[index].0 += 1 } else { counts[index].1 += 1 }
             }
         }
         counts
@@ -70,9 +67,8 @@ impl Regions {
     /// The numbers of schema and data groups in a database.
     pub(super) fn group_counts(&self, database: usize) -> (u64, u64) {
         let matching = self.0.iter().filter(|region| region.database as usize == database);
-        matching.fold((0, 0), |(schema, data), region| match region.is_schema {
-            true => (schema + 1, data),
-            false => (schema, data + 1),
+        matching.fold((0, 0), |(schema, data), region| {
+            if region.is_schema { (schema + 1, data) } else { (schema, data + 1) }
         })
     }
 

@@ -144,9 +144,10 @@ impl IotdbSim {
 
 fn parse_removal(text: &str) -> Result<(MemberKind, i64), Answer> {
     let rest = text.get("REMOVE".len()..).unwrap_or_default().trim_start();
-    let (kind, name) = match rest.to_uppercase().starts_with("CONFIGNODE") {
-        true => (MemberKind::ConfigNode, "CONFIGNODE"),
-        false => (MemberKind::DataNode, "DATANODE"),
+    let (kind, name) = if rest.to_uppercase().starts_with("CONFIGNODE") {
+        (MemberKind::ConfigNode, "CONFIGNODE")
+    } else {
+        (MemberKind::DataNode, "DATANODE")
     };
     let ids = rest.get(name.len()..).unwrap_or_default().trim_start();
     let digits = ids.find(|it: char| !it.is_ascii_digit()).unwrap_or(ids.len());

@@ -58,9 +58,10 @@ pub(super) fn command(
     let parts = [key_store, settings, status, rejoin.as_deref(), Some(&run)];
     let parts: Vec<&str> = parts.into_iter().flatten().collect();
     let script = parts.join("\n");
-    let program = match parts.len() == 1 && !records_stops {
-        true => vec![ENTRYPOINT, argument],
-        false => vec!["/bin/bash", "-c", &script],
+    let program = if parts.len() == 1 && !records_stops {
+        vec![ENTRYPOINT, argument]
+    } else {
+        vec!["/bin/bash", "-c", &script]
     };
     ["/usr/bin/dumb-init", "--"].into_iter().chain(program).map(str::to_owned).collect()
 }

@@ -26,11 +26,10 @@ fn is_true(text: &str) -> bool {
 
 /// Accepts a keyword from the catalog, which cannot be quoted.
 fn keyword(text: &str) -> QueryResult<&str> {
-    match !text.is_empty() && text.bytes().all(|it| it.is_ascii_uppercase() || it == b' ') {
-        true => Ok(text),
-        false => {
-            Err(Unanswered::Failed(format!("`{text}` is not a valid privilege or user option")))
-        }
+    if !text.is_empty() && text.bytes().all(|it| it.is_ascii_uppercase() || it == b' ') {
+        Ok(text)
+    } else {
+        Err(Unanswered::Failed(format!("`{text}` is not a valid privilege or user option")))
     }
 }
 
@@ -58,9 +57,10 @@ pub(super) fn users(answers: &Answers) -> QueryResult<Vec<Definition>> {
         let text = format!("CREATE {kind} {name} WITH {}", words.join(" "));
         let define = |text| Definition::new(format!("user {name}"), RestoreStage::Last, text);
         // An insecure cluster rejects passwords (`sql/create_role.go`), so a user gets one only to replace one.
-        definitions.push(match is_true(&has_password) {
-            true => define(format!("{text} PASSWORD '")).then(DefinitionPart::Password, "'"),
-            false => define(text),
+        definitions.push(if is_true(&has_password) {
+            define(format!("{text} PASSWORD '")).then(DefinitionPart::Password, "'")
+        } else {
+            define(text)
         });
     }
     for [role, member, is_admin] in members?.texts(["role", "member", "is_admin"])? {

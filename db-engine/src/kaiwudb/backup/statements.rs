@@ -146,9 +146,10 @@ pub(super) fn view(database: &Database, view: &Object) -> Option<Definition> {
         let is_database = matches!(&tokens[at - 1..], [before, name, dot, schema, second_dot, ..]
             if before.text != "." && dot.text == "." && second_dot.text == "."
                 && name.name() == database.name && database.schemas.contains(&schema.name()));
-        definition = match is_database {
-            true => append(definition, token.space).then(DefinitionPart::Database, ""),
-            false => append(definition, &join(&[*token])),
+        definition = if is_database {
+            append(definition, token.space).then(DefinitionPart::Database, "")
+        } else {
+            append(definition, &join(&[*token]))
         };
     }
     Some(definition)

@@ -28,13 +28,14 @@ impl Simulation for KaiwudbSim {
         if !version.is_empty() {
             self.version = version;
         }
-        match process
+        if process
             .env
             .get(self.dialect().program.locality_variable)
             .is_some_and(|locality| locality == LOCALITY)
         {
-            true => self.compute_nodes.insert(process.address.clone()),
-            false => self.compute_nodes.remove(&process.address),
+            self.compute_nodes.insert(process.address.clone())
+        } else {
+            self.compute_nodes.remove(&process.address)
         };
         self.start_process(&process.address, &process.data, now_ms);
     }

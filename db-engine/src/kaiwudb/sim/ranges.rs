@@ -134,12 +134,13 @@ impl KaiwudbSim {
         let accepts =
             |node: &&SimulatedNode| node.accepts_replicas() && !self.is_compute_only(node);
         let live = self.nodes.values().filter(accepts).count();
-        let error = match self.is_moving() {
-            true => String::new(),
-            false => format!(
+        let error = if self.is_moving() {
+            String::new()
+        } else {
+            format!(
                 "0 of {live} live stores are able to take a new replica for the range ({live} already have a \
                  replica); likely not enough nodes in cluster"
-            ),
+            )
         };
         ResultTable { columns: vec!["error".to_owned()], rows: vec![vec![json!(error)]] }
     }

@@ -135,9 +135,10 @@ const SCALE: i128 = 1 << 16;
 fn unit_cost(draft: &PlacementDraft<'_>, replicas: &[usize]) -> i128 {
     let sum =
         |of: &dyn Fn(usize) -> u64| replicas.iter().map(|it| i128::from(of(*it))).sum::<i128>();
-    match draft.layout.is_priced() {
-        true => sum(&|it| draft.layout.price(it)) * SCALE / sum(&|it| draft.bytes(it)).max(1),
-        false => SCALE,
+    if draft.layout.is_priced() {
+        sum(&|it| draft.layout.price(it)) * SCALE / sum(&|it| draft.bytes(it)).max(1)
+    } else {
+        SCALE
     }
 }
 

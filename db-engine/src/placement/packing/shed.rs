@@ -12,9 +12,10 @@ pub(crate) fn shed(
     (quota, minimum): (u64, u64),
     can_move: impl Fn(u32) -> bool,
 ) -> Vec<usize> {
-    let mut chosen = match draft.layout.is_priced() {
-        true => cheapest(draft, replicas, quota, &can_move),
-        false => largest(draft, replicas, quota, &can_move),
+    let mut chosen = if draft.layout.is_priced() {
+        cheapest(draft, replicas, quota, &can_move)
+    } else {
+        largest(draft, replicas, quota, &can_move)
     };
     let bytes = |at: &usize| draft.bytes(replicas[*at] as usize);
     let shortfall = minimum.saturating_sub(chosen.iter().map(bytes).sum());

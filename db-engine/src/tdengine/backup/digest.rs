@@ -110,9 +110,8 @@ fn digests(
 fn reduce(sum: &DigestSum, cell: &Value) -> Option<f64> {
     match sum {
         DigestSum::Exact(_) => cell.as_i64().map(|it| it.rem_euclid(MODULUS) as f64),
-        DigestSum::Magnitude(_) => aggregate(cell).map(|it| match it > MAX_LINEAR {
-            true => MAX_LINEAR * (1.0 + (it / MAX_LINEAR).ln()),
-            false => it,
+        DigestSum::Magnitude(_) => aggregate(cell).map(|it| {
+            if it > MAX_LINEAR { MAX_LINEAR * (1.0 + (it / MAX_LINEAR).ln()) } else { it }
         }),
     }
 }

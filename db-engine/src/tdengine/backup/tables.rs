@@ -75,9 +75,10 @@ fn list(database: &str, answers: &Answers) -> QueryResult<TableListing> {
         for (at, [name, comment]) in
             page.texts(["stable_name", "table_comment"])?.into_iter().enumerate()
         {
-            match flags.get(at).is_some_and(|[flag]| flag == "true") {
-                true => listing.virtual_tables.push(name),
-                false => drop(listing.comments.insert(name, comment)),
+            if flags.get(at).is_some_and(|[flag]| flag == "true") {
+                listing.virtual_tables.push(name)
+            } else {
+                drop(listing.comments.insert(name, comment))
             }
         }
     }

@@ -147,11 +147,10 @@ fn switch(
         screen.note(&render::outcome::not_recorded(&why));
     }
     let message = format!("The unattended runs of stack `{stack}` are {result}.");
-    match options.json {
-        true => {
-            screen.json_line(&render::json::report(&message, json!({ "paused": reason.is_some() })))
-        }
-        false => screen.line(&message),
+    if options.json {
+        screen.json_line(&render::json::report(&message, json!({ "paused": reason.is_some() })))
+    } else {
+        screen.line(&message)
     }
     Ok(Exit::Success)
 }

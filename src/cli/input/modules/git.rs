@@ -80,14 +80,12 @@ async fn run_command(command: &mut Command) -> Result<String, String> {
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
     let output = output.map_err(|error| format!("cannot run `git`: {error}"))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => {
-            let stderr_text = text(&output.stderr);
-            // The remaining lines are advice that does not apply to stacks.
-            let message =
-                stderr_text.lines().find(|line| !line.is_empty()).unwrap_or("`git` failed");
-            Err(strip_url_credentials(message.trim_start_matches("fatal: ")))
-        }
+    if output.status.success() {
+        Ok(text(&output.stdout))
+    } else {
+        let stderr_text = text(&output.stderr);
+        // The remaining lines are advice that does not apply to stacks.
+        let message = stderr_text.lines().find(|line| !line.is_empty()).unwrap_or("`git` failed");
+        Err(strip_url_credentials(message.trim_start_matches("fatal: ")))
     }
 }

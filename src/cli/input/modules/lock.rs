@@ -83,9 +83,10 @@ fn without_password(name: &str) -> String {
     let authority = name.split_once("://").and_then(|(_, rest)| rest.split('/').next());
     let has_password =
         authority.and_then(|it| it.rsplit_once('@')).is_some_and(|(login, _)| login.contains(':'));
-    match has_password || name.starts_with("git::http") {
-        true => strip_url_credentials(name),
-        false => name.to_owned(),
+    if has_password || name.starts_with("git::http") {
+        strip_url_credentials(name)
+    } else {
+        name.to_owned()
     }
 }
 

@@ -42,11 +42,10 @@ pub(super) async fn registry_auth(
                 .chain(stderr.lines())
                 .find(|line| !line.is_empty())
                 .unwrap_or_default();
-            match message.contains(NOT_FOUND) {
-                true => Ok(RegistryAuth::Anonymous),
-                false => {
-                    Err(format!("credential helper `{helper}` failed for {registry}: {message}"))
-                }
+            if message.contains(NOT_FOUND) {
+                Ok(RegistryAuth::Anonymous)
+            } else {
+                Err(format!("credential helper `{helper}` failed for {registry}: {message}"))
             }
         }
         // `HelperCommunicationError` means that the helper is not installed. A public module needs no login.

@@ -49,10 +49,7 @@ pub(super) async fn fetch(
         written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;
         has_module |= Path::new(name) == Path::new(FILE);
     }
-    match has_module {
-        true => Ok(digest),
-        false => Err(format!("{reference} does not contain `{FILE}`")),
-    }
+    if has_module { Ok(digest) } else { Err(format!("{reference} does not contain `{FILE}`")) }
 }
 
 async fn pull_layer(

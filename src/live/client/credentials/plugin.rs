@@ -58,9 +58,10 @@ fn status(plugin: &ExecConfig) -> Result<Value, AuthError> {
         }
     }
     // An interactive plugin needs the terminal. Otherwise capture stderr, which may contain a token.
-    let (stderr, stdin) = match is_interactive {
-        true => (Stdio::inherit(), Stdio::inherit()),
-        false => (Stdio::piped(), Stdio::null()),
+    let (stderr, stdin) = if is_interactive {
+        (Stdio::inherit(), Stdio::inherit())
+    } else {
+        (Stdio::piped(), Stdio::null())
     };
     command.stderr(stderr).stdin(stdin);
     let out = command.output().map_err(AuthError::AuthExecStart)?;

@@ -201,9 +201,10 @@ impl PodFixture {
                 ])
                 .to_string()
             };
-            let mut rows: Vec<String> = match line.starts_with("T ") {
-                true => lists.iter().map(Value::to_string).collect(),
-                false => (0..lists[0].as_array().expect("a column").len()).map(row).collect(),
+            let mut rows: Vec<String> = if line.starts_with("T ") {
+                lists.iter().map(Value::to_string).collect()
+            } else {
+                (0..lists[0].as_array().expect("a column").len()).map(row).collect()
             };
             rows.sort();
             rows

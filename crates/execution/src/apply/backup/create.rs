@@ -119,9 +119,10 @@ async fn compare_with_before(
         for (range, before) in draft.before.get(&database.name).into_iter().flatten() {
             let after = databases::fingerprint(run, database, *range).await?;
             // Queries hide expired rows, but the files may still have them.
-            let between = match ranges::has_expired_rows(database, *range, run.now()) {
-                true => continue,
-                false => StableFingerprint::between(before, &after),
+            let between = if ranges::has_expired_rows(database, *range, run.now()) {
+                continue;
+            } else {
+                StableFingerprint::between(before, &after)
             };
             stable.push(RangeFingerprint { range: *range, stable: between });
         }

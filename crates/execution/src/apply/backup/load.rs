@@ -111,12 +111,13 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
         )));
     }
     let live = run.watch("reading the definitions", databases::definitions(run)).await?;
-    match *target == RestoreTarget::New && live.database(&part.target).is_some() {
-        true => Err(failed(format!(
+    if *target == RestoreTarget::New && live.database(&part.target).is_some() {
+        Err(failed(format!(
             "database `{}` exists. Use --as to restore the backup under a different name",
             part.target
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }
 

@@ -73,10 +73,9 @@ fn check_cidr(text: &str) -> Result<(), String> {
     };
     let parsed = length.parse::<u32>().ok().filter(|it| *it <= width && it.to_string() == length);
     let length = parsed.ok_or(format!("the prefix length must be from 0 to {width}"))?;
-    match bits.trailing_zeros() >= width - length {
-        true => Ok(()),
-        false => {
-            Err(format!("the address has bits beyond the prefix. For one address, use `/{width}`"))
-        }
+    if bits.trailing_zeros() >= width - length {
+        Ok(())
+    } else {
+        Err(format!("the address has bits beyond the prefix. For one address, use `/{width}`"))
     }
 }

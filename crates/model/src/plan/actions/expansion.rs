@@ -47,8 +47,9 @@ pub fn bytes(size: &str) -> u64 {
 }
 
 pub(crate) fn check_uid(key: &ObjectKey, live: &Value, uid: &str) -> Result<(), String> {
-    match ObjectView(live).uid().unwrap_or_default() == uid {
-        true => Ok(()),
-        false => Err(format!("{key} was replaced by a new object with the same name")),
+    if ObjectView(live).uid().unwrap_or_default() == uid {
+        Ok(())
+    } else {
+        Err(format!("{key} was replaced by a new object with the same name"))
     }
 }

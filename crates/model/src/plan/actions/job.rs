@@ -47,9 +47,10 @@ pub fn resume_patch(
 }
 
 fn check_labels(key: &ObjectKey, live: &Value, labels: &Labels) -> Result<(), String> {
-    match labels.iter().all(|(name, value)| ObjectView(live).label(name) == Some(value)) {
-        true => Ok(()),
-        false => Err(format!("{key} is not the Job that tsinfra created")),
+    if labels.iter().all(|(name, value)| ObjectView(live).label(name) == Some(value)) {
+        Ok(())
+    } else {
+        Err(format!("{key} is not the Job that tsinfra created"))
     }
 }
 

@@ -36,9 +36,10 @@ pub(in crate::desired) fn redirect(stack: &Stack, template: &mut Value) {
     let lists = template["spec"].as_object_mut().into_iter().flatten();
     for (name, list) in lists.filter(|_| stack.registry.is_some()) {
         for item in list.as_array_mut().into_iter().flatten() {
-            let image = match CONTAINER_LISTS.contains(&name.as_str()) {
-                true => item.get_mut("image"),
-                false => item.get_mut("image").and_then(|volume| volume.get_mut("reference")),
+            let image = if CONTAINER_LISTS.contains(&name.as_str()) {
+                item.get_mut("image")
+            } else {
+                item.get_mut("image").and_then(|volume| volume.get_mut("reference"))
             };
             if let Some(Value::String(image)) = image {
                 *image = resolve(stack, image);

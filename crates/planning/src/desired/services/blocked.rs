@@ -94,9 +94,8 @@ fn blocked_ports<'a>(
 
 impl BlockedPorts<'_> {
     fn warning(&self, stack: &Stack, cluster: &Cluster, direction: TrafficDirection) -> String {
-        let describe = |port: &u16| match *port == DNS.number {
-            true => format!("{port} (DNS)"),
-            false => port.to_string(),
+        let describe = |port: &u16| {
+            if *port == DNS.number { format!("{port} (DNS)") } else { port.to_string() }
         };
         let ports = self.ports.iter().map(describe).collect::<Vec<String>>().join(", ");
         let policies = format_list(&Vec::from_iter(self.policies.iter().copied()));

@@ -59,9 +59,8 @@ pub fn object(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, DesiredObj
 
 fn peer(source: &TrafficSource) -> Value {
     // The API server omits an empty `matchLabels`, which would then differ from the manifest in every plan.
-    let selector = |labels: &tsinfra_model::k8s::object::Labels| match labels.is_empty() {
-        true => json!({}),
-        false => json!({ "matchLabels": labels }),
+    let selector = |labels: &tsinfra_model::k8s::object::Labels| {
+        if labels.is_empty() { json!({}) } else { json!({ "matchLabels": labels }) }
     };
     match source {
         TrafficSource::Addresses(cidr) => json!({ "ipBlock": { "cidr": cidr } }),

@@ -66,9 +66,10 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         }
         // No other member may restart, or be checked for a drain, while a member is between two nodes.
         let is_resumed = residents.iter().any(Resident::is_moving);
-        let restarted = match is_resumed {
-            true => BTreeSet::new(),
-            false => vacate::restart(input, plan, cluster, residents),
+        let restarted = if is_resumed {
+            BTreeSet::new()
+        } else {
+            vacate::restart(input, plan, cluster, residents)
         };
         for resident in residents.iter().filter(|it| it.is_pinned && !vacating::is_voter(it)) {
             let is_next = next.is_some_and(|it| it.member.key == resident.member.key);

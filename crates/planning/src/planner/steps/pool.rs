@@ -74,9 +74,10 @@ impl<'a> PoolOperation<'a> {
         let Some(change) = plan.changes.get(set).cloned() else {
             let is_stable = members::is_rolled_out(input, pool)
                 || nodes::has_quorum_despite_failed_nodes(input, pool);
-            return match is_stable {
-                true => Self::Nothing,
-                false => Self::Recover(RollingRestart::find(input, (name, pool), None)),
+            return if is_stable {
+                Self::Nothing
+            } else {
+                Self::Recover(RollingRestart::find(input, (name, pool), None))
             };
         };
         if let Some(shrinking) = ShrinkingPool::new(input, name, pool) {
@@ -213,9 +214,10 @@ fn add_change_step(
         (false, true) => Risk::Exposes,
         (false, false) => Risk::None,
     };
-    let title = match orphaned.is_empty() {
-        true => format!("{verb} {key}"),
-        false => format!("{verb} {key} and adopt its running pods"),
+    let title = if orphaned.is_empty() {
+        format!("{verb} {key}")
+    } else {
+        format!("{verb} {key} and adopt its running pods")
     };
     let mut expects = vec![expects];
     if restarts {

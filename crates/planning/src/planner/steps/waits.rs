@@ -107,9 +107,10 @@ pub fn wait_joined(
 
 /// Adds a step that waits for a pool to join. If the StatefulSet has no step, [`ensure_pool_wait`] may replace this step.
 pub fn add_join(plan: &mut PlanDraft, (cluster, pool): (&str, &DesiredPool), step: Step) {
-    match is_reconciled(plan, pool) {
-        true => drop(plan.add_step(join_id(cluster, &pool.name), step)),
-        false => plan.steps.add_fallback(join_id(cluster, &pool.name), step),
+    if is_reconciled(plan, pool) {
+        drop(plan.add_step(join_id(cluster, &pool.name), step))
+    } else {
+        plan.steps.add_fallback(join_id(cluster, &pool.name), step)
     }
 }
 

@@ -8,9 +8,10 @@ const LISTED_MAX: usize = 12;
 /// Formats how many replica groups each database node leads, and how many it would lead if balanced. `group` is the first word of
 /// the line, such as `Region`.
 pub fn line(LeaderCounts { now, best }: &LeaderCounts, group: &str) -> String {
-    let how = match now == best {
-        true => "balanced".to_owned(),
-        false => format!("if balanced: {}", format_counts(best)),
+    let how = if now == best {
+        "balanced".to_owned()
+    } else {
+        format!("if balanced: {}", format_counts(best))
     };
     format!("{group} leaders per member: {} ({how})", format_counts(now))
 }

@@ -73,9 +73,10 @@ pub(crate) fn format_impact(plan: &Plan, impact: &RegionImpact, is_full: bool) -
         write_forecast(&mut text, forecast, *joining);
     }
     if let Some(moving) = &impact.moving {
-        let later = match plan.adds_groups(impact) {
-            true => " once new series have filled the added region groups",
-            false => "",
+        let later = if plan.adds_groups(impact) {
+            " once new series have filled the added region groups"
+        } else {
+            ""
         };
         moves(&mut text, (impact, moving), rebalances, later);
     }
@@ -246,9 +247,10 @@ fn write_move_details(
         format_permille(moving.fullest),
         format_permille(moving.emptiest),
         // A removal statement names no targets, so the database chooses them.
-        match is_scale_in && !rebalances {
-            true => ", if the database distributes the replicas evenly",
-            false => "",
+        if is_scale_in && !rebalances {
+            ", if the database distributes the replicas evenly"
+        } else {
+            ""
         }
     );
     write_wrapped(text, &line, "  ", "  ");

@@ -64,9 +64,10 @@ pub(crate) fn entries<'a>(
         let moves = if is_full { 0 } else { rest.iter().take_while(is_move).count() };
         let is_collapsed = moves > MAX_LISTED_MOVES;
         let (these, others) = rest.split_at(if is_collapsed { moves } else { 1 });
-        entries.push(match is_collapsed {
-            true => moves::collapsed_entry(plan, these, &numbers),
-            false => entry(plan, these, &numbers),
+        entries.push(if is_collapsed {
+            moves::collapsed_entry(plan, these, &numbers)
+        } else {
+            entry(plan, these, &numbers)
         });
         rest = others;
     }

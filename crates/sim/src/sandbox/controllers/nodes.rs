@@ -93,10 +93,7 @@ pub(crate) fn run(cluster: &mut SimCluster) {
         {
             continue;
         }
-        match is_terminating(pod) {
-            true => stop(cluster, &key, pod),
-            false => advance(cluster, &key, pod),
-        }
+        if is_terminating(pod) { stop(cluster, &key, pod) } else { advance(cluster, &key, pod) }
     }
     cluster.idle_tracker.record_next_pod_due(cluster.revision, first_due_ms);
 }
@@ -143,17 +140,19 @@ pub(crate) fn set_node_ready(cluster: &mut SimCluster, node: &str, is_ready: boo
         taints.retain(|taint| taint["key"] != UNREACHABLE_TAINT);
         let effects = ["NoSchedule", "NoExecute"].into_iter().filter(|_| !is_ready);
         taints.extend(effects.map(|effect| json!({ "key": UNREACHABLE_TAINT, "effect": effect })));
-        match taints.is_empty() {
-            true => remove_field(node, &["spec", "taints"]),
-            false => put(node, &["spec", "taints"], json!(taints)),
+        if taints.is_empty() {
+            remove_field(node, &["spec", "taints"])
+        } else {
+            put(node, &["spec", "taints"], json!(taints))
         }
     });
 }
 
 fn ready_condition(is_ready: bool) -> Value {
-    match is_ready {
-        true => json!({ "type": "Ready", "status": "True", "reason": "KubeletReady" }),
-        false => json!({ "type": "Ready", "status": "Unknown", "reason": "NodeStatusUnknown" }),
+    if is_ready {
+        json!({ "type": "Ready", "status": "True", "reason": "KubeletReady" })
+    } else {
+        json!({ "type": "Ready", "status": "Unknown", "reason": "NodeStatusUnknown" })
     }
 }
 

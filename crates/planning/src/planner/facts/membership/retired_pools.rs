@@ -59,11 +59,12 @@ fn retired(input: &PlanInput<'_>, cluster: &str, pool: &str) -> Option<DesiredPo
         return None;
     }
     let votes = |(_, pod): &(&ObjectKey, &LiveObject)| pod.label(LABEL_DOMAIN) == Some("control");
-    let role = match live.is_some_and(is_control)
+    let role = if live.is_some_and(is_control)
         || orphans::for_stateful_set(input, &set).iter().any(votes)
     {
-        true => Role::Control,
-        false => Role::Mixed,
+        Role::Control
+    } else {
+        Role::Mixed
     };
     let roles = driver(input.stack.clusters.get(cluster)?.engine).info().roles;
     let title = roles.iter().find(|it| it.role == role).map_or("member", |it| it.title);
@@ -103,9 +104,10 @@ pub fn awaited_pods(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster)
         let set = names::set_of_pod(&pod);
         replicas > 0 && set.is_some_and(|set| input.desired.pool_of(&set).is_none())
     };
-    match replica_map.members.iter().zip(replica_map.layout.counts()).any(is_retired) {
-        true => Locations::new(input, name, cluster, replica_map).unscheduled,
-        false => Vec::new(),
+    if replica_map.members.iter().zip(replica_map.layout.counts()).any(is_retired) {
+        Locations::new(input, name, cluster, replica_map).unscheduled
+    } else {
+        Vec::new()
     }
 }
 

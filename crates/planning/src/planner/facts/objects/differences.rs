@@ -78,9 +78,10 @@ pub fn changed_fields(
             let after = recreation::with_immutable_fields_from(&object.manifest, after);
             // The dry run keeps the fields of a restored object, because tsinfra takes them back only during the update.
             let dropped = restored::dropped(&object.manifest, &live.value, &live.managers);
-            let after = match dropped.is_empty() {
-                true => after,
-                false => merge::apply(&after, &Value::Object(Default::default()), &dropped),
+            let after = if dropped.is_empty() {
+                after
+            } else {
+                merge::apply(&after, &Value::Object(Default::default()), &dropped)
             };
             differences(&live.value, &after, conflicts)
         }

@@ -73,9 +73,10 @@ pub fn claim_sizes<'a>(
 /// Returns the field change to show for a PVC expansion: the storage request, or the capacity if the request is already raised.
 pub fn fields(claim: &ClaimExpansion<'_>) -> Vec<FieldChange> {
     let capacity = claim.live.as_claim().capacity().unwrap_or_default();
-    let (path, before) = match claim.needs_larger_request() {
-        true => (REQUEST_FIELD, claim.from),
-        false => (".status.capacity.storage", capacity),
+    let (path, before) = if claim.needs_larger_request() {
+        (REQUEST_FIELD, claim.from)
+    } else {
+        (".status.capacity.storage", capacity)
     };
     vec![FieldChange {
         path: path.to_owned(),

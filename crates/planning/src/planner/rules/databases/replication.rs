@@ -124,9 +124,10 @@ fn check_unclean_stops(
         found.used_consents.insert(consent);
         return Some(format!("Warning: possible data loss. {problem}."));
     }
-    let repair = match topology.all_running() {
-        true => "run `tsinfra repair STACK` first",
-        false => "recover all members and run `tsinfra repair STACK`",
+    let repair = if topology.all_running() {
+        "run `tsinfra repair STACK` first"
+    } else {
+        "recover all members and run `tsinfra repair STACK`"
     };
     let help = format!("{repair}, or accept the data loss with --consent {consent}");
     let refusal = RefusalDraft::new(format!("possible data loss: {problem}"), help);

@@ -93,15 +93,16 @@ fn has_other_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
 /// The refusal of an apply that changes a stopped cluster, or of a requested restart or replacement in that cluster.
 fn refusal(address: &ResourceAddress, is_requested: bool) -> Refusal {
     let start = format!("run `tsinfra start STACK {address}` first");
-    let (reason, help) = match is_requested {
-        true => ("the cluster is stopped", start),
-        false => (
+    let (reason, help) = if is_requested {
+        ("the cluster is stopped", start)
+    } else {
+        (
             "the cluster is stopped, and the stack has changes for it. tsinfra can check and apply those changes only \
              while the database runs",
             format!(
                 "{start}, which starts the cluster as it was. To apply only the rest of the stack, add --exclude {address}"
             ),
-        ),
+        )
     };
     Refusal {
         address: address.to_string(),

@@ -27,11 +27,10 @@ pub fn conclusions(input: &PlanInput<'_>, node: VacatedNode<'_>) -> Vec<String> 
     remaining.extend(pods.map(|(key, _)| {
         format!("{key} belongs to a helper Job. `tsinfra apply STACK` deletes it.")
     }));
-    let mut lines = vec![match remaining.is_empty() {
-        true => format!("Stack `{stack}` has nothing left on node {name}."),
-        false => format!(
-            "No member of stack `{stack}` is on node {name}, but these objects remain there:"
-        ),
+    let mut lines = vec![if remaining.is_empty() {
+        format!("Stack `{stack}` has nothing left on node {name}.")
+    } else {
+        format!("No member of stack `{stack}` is on node {name}, but these objects remain there:")
     }];
     lines.extend(remaining);
     if node.live.is_some_and(|live| !live.as_node().is_cordoned()) {

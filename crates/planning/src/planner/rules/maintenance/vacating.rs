@@ -96,15 +96,16 @@ fn check_cordon(
     let Some(resident) = residents.iter().find(is_accepted) else {
         return found;
     };
-    let (reason, help) = match live.as_node().is_cordoned() {
-        true => (
+    let (reason, help) = if live.as_node().is_cordoned() {
+        (
             format!("{} tolerates the cordon", resident.pool.address),
             "add a NoSchedule taint that the pool does not tolerate, or remove the toleration from `pod` and apply".to_owned(),
-        ),
-        false => (
+        )
+    } else {
+        (
             "the node is not cordoned".to_owned(),
             format!("run {}, then repeat this command", cordon_command(input, "cordon", node.name)),
-        ),
+        )
     };
     let reason = format!("{reason}, so Kubernetes could schedule the members on the node again");
     found.block(ObjectKey::cluster_scoped(Kind::Node, node.name), Rule::Vacate, reason, help);
@@ -232,9 +233,10 @@ fn no_destination(
         ),
         NoDestination::Spread => (
             "the pool's required topology spread excludes every node that its volumes allow",
-            match volumes.is_empty() {
-                true => "add a node in the same zone that has no member of this pool".to_owned(),
-                false => add_volumes("a node in the same zone that has no member of this pool"),
+            if volumes.is_empty() {
+                "add a node in the same zone that has no member of this pool".to_owned()
+            } else {
+                add_volumes("a node in the same zone that has no member of this pool")
             },
         ),
     };

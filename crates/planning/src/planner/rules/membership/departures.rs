@@ -19,11 +19,12 @@ pub fn refusal(
 ) -> RefusalDraft {
     let (cluster, pool) = (&shrinking.cluster.name, shrinking.desired);
     let address = input.stack.pool_address(cluster, &pool.name);
-    let cancel_help = match retired_pools::is_retired(pool) {
-        true => format!(
+    let cancel_help = if retired_pools::is_retired(pool) {
+        format!(
             "put [{address}] back into the stack (if you renamed the pool, add a [[moved]] block instead)"
-        ),
-        false => format!("set nodes = {}", shrinking.current_replicas),
+        )
+    } else {
+        format!("set nodes = {}", shrinking.current_replicas)
     };
     match error {
         DepartureError::PermanentVoters => RefusalDraft::new(
@@ -45,12 +46,13 @@ pub fn refusal(
         ),
         DepartureError::RetiredAndStopped(error) => {
             let refusal = refusal(input, shrinking, *error);
-            let lost = match refusal.consents.is_empty() {
-                true => String::new(),
-                false => format!(
+            let lost = if refusal.consents.is_empty() {
+                String::new()
+            } else {
+                format!(
                     ". If the member's data cannot be recovered, force-remove the member with {} instead",
                     consent_flags(&refusal.consents)
-                ),
+                )
             };
             let help = format!(
                 "put [{address}] back into the stack and apply to start its members, then remove the pool again{lost}"
@@ -59,13 +61,14 @@ pub fn refusal(
         }
         DepartureError::Engine(unsupported) => unsupported.into(),
         DepartureError::NeedsForce(pod, refused, forced) => {
-            let elsewhere = match input
+            let elsewhere = if input
                 .model
                 .pool(&pool.stateful_set)
                 .is_none_or(|it| nodes::has_node_local_volumes(input, it))
             {
-                true => String::new(),
-                false => format!(". If the member's node has failed, {FIX_RESCHEDULE}"),
+                String::new()
+            } else {
+                format!(". If the member's node has failed, {FIX_RESCHEDULE}")
             };
             let (suggestion, consents) = forced_removals::suggestion(&pod, &forced);
             RefusalDraft::new(refused.reason, format!("{}{elsewhere}. {suggestion}", refused.help))

@@ -178,12 +178,11 @@ pub fn refuse_concurrent_changes(
     };
     if let Some(pool) = lost.cluster.pools.iter().find(is_disruptive) {
         let set = &pool.stateful_set;
-        let help = match pool.live.is_some() {
-            true => {
-                "revert the change in the stack, replace the member, then apply the change again"
-                    .to_owned()
-            }
-            false => format!("{}, then replace the member", replacements::restore_pool_help(pool)),
+        let help = if pool.live.is_some() {
+            "revert the change in the stack, replace the member, then apply the change again"
+                .to_owned()
+        } else {
+            format!("{}, then replace the member", replacements::restore_pool_help(pool))
         };
         found.block(
             &lost.pool.address,

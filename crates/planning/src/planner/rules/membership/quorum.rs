@@ -173,49 +173,45 @@ fn refuse_unschedulable(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
         return node_fit::refuse_restart(input, pool);
     };
     let mut can_replace = false;
-    let (why, help) = match is_gone {
-        true => {
-            let name = &pod.name;
-            let lost = DeadMember::from_pod(input, pod.clone());
-            let help = match lost.and_then(|lost| replacements::removal_refusal(input, &lost)) {
-                Some(why) => format!(
-                    "recover the node first. {name} cannot be replaced yet, because {}. To resolve that, {}",
-                    why.reason, why.help
-                ),
-                None => {
-                    can_replace = true;
-                    format!(
-                        "recover the node first. If the node will not recover, run `tsinfra replace STACK {name}`"
-                    )
-                }
-            };
-            ("is down".to_owned(), help)
-        }
-        false => {
-            match find_node(input.observed, node_name)
-                .and_then(|node| why_unschedulable(node, options))
-            {
-                Some(why) => (
-                    describe_rejection(&why),
-                    "first change the node's labels or taints, or change `pod` in the stack"
-                        .to_owned(),
-                ),
-                None => (
-                    "is unschedulable".to_owned(),
-                    format!(
-                        "check `kubectl describe node {node_name}`, then uncordon the node or remove its taint"
-                    ),
-                ),
+    let (why, help) = if *is_gone {
+        let name = &pod.name;
+        let lost = DeadMember::from_pod(input, pod.clone());
+        let help = match lost.and_then(|lost| replacements::removal_refusal(input, &lost)) {
+            Some(why) => format!(
+                "recover the node first. {name} cannot be replaced yet, because {}. To resolve that, {}",
+                why.reason, why.help
+            ),
+            None => {
+                can_replace = true;
+                format!(
+                    "recover the node first. If the node will not recover, run `tsinfra replace STACK {name}`"
+                )
             }
+        };
+        ("is down".to_owned(), help)
+    } else {
+        match find_node(input.observed, node_name).and_then(|node| why_unschedulable(node, options))
+        {
+            Some(why) => (
+                describe_rejection(&why),
+                "first change the node's labels or taints, or change `pod` in the stack".to_owned(),
+            ),
+            None => (
+                "is unschedulable".to_owned(),
+                format!(
+                    "check `kubectl describe node {node_name}`, then uncordon the node or remove its taint"
+                ),
+            ),
         }
     };
     let name = &pod.name;
     let reason = format!(
         "{name} could not start again after a restart. The member's volume is on node {node_name}, and that node {why}"
     );
-    let refusal = match can_replace {
-        true => RefusalDraft::new(reason, help).with_remedy(name, MemberFix::Replace),
-        false => RefusalDraft::new(reason, help),
+    let refusal = if can_replace {
+        RefusalDraft::new(reason, help).with_remedy(name, MemberFix::Replace)
+    } else {
+        RefusalDraft::new(reason, help)
     };
     found.refuse(&pool.stateful_set, Rule::Quorum, refusal);
     found

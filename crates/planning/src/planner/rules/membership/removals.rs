@@ -145,9 +145,10 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
                 help,
             );
         } else if retired_pools::is_deferred(input, name, cluster) && pool.role != Role::Control {
-            let when = match retired_pools::awaited_pods(input, name, cluster).is_empty() {
-                true => "once all other members are running and the database responds",
-                false => "once the new pods are scheduled and their nodes and zones are known",
+            let when = if retired_pools::awaited_pods(input, name, cluster).is_empty() {
+                "once all other members are running and the database responds"
+            } else {
+                "once the new pods are scheduled and their nodes and zones are known"
             };
             found.note_for([&pool.stateful_set], format!(
                 "{} is kept for now, although the stack no longer declares its pool. The next plan drains the \
@@ -180,12 +181,13 @@ pub fn check(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> Findin
         let address = input.stack.pool_address(cluster, &pool.name);
         let (current, wanted) =
             (count(shrinking.current_replicas as usize, "member"), pool.replicas());
-        let reason = match retired_pools::is_retired(pool) {
-            true => format!(
+        let reason = if retired_pools::is_retired(pool) {
+            format!(
                 "cannot remove this pool, which the stack no longer declares: {}",
                 refusal.reason
-            ),
-            false => format!("cannot scale in from {current} to {wanted}: {}", refusal.reason),
+            )
+        } else {
+            format!("cannot scale in from {current} to {wanted}: {}", refusal.reason)
         };
         found.refuse(address, Rule::ScaleIn, RefusalDraft { reason, ..refusal });
     }

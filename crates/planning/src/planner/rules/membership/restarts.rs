@@ -26,9 +26,10 @@ pub fn note_pending(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
         let pods = pods.filter(|(key, _)| !draft.steps.contains(&delete_id(key)));
         let (names, pods): (Vec<&str>, Vec<_>) =
             pods.map(|(key, pod)| (key.name.as_str(), pod)).unzip();
-        let cause = match pods.iter().any(|pod| pod.label(LABEL_INHERITED).is_some()) {
-            true => "The pods still run the previous owner's pod template",
-            false => "This version of tsinfra has revised the pod template",
+        let cause = if pods.iter().any(|pod| pod.label(LABEL_INHERITED).is_some()) {
+            "The pods still run the previous owner's pod template"
+        } else {
+            "This version of tsinfra has revised the pod template"
         };
         if !names.is_empty() {
             let text = format!(

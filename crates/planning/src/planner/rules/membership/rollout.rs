@@ -18,16 +18,13 @@ pub fn note_unready_members(input: &PlanInput<'_>, cluster: &DesiredCluster) -> 
         if let Some(live) = input.observed.objects.get(&pool.stateful_set) {
             let ready = live.as_set().ready_replicas().unwrap_or(0);
             let wanted = pool.replicas();
-            found.note_for([&pool.stateful_set], match ready < i64::from(wanted) {
-                true => format!(
+            found.note_for([&pool.stateful_set], if ready < i64::from(wanted) {format!(
                     "{} has {ready} of {wanted} members ready. Run `tsinfra status STACK` for details.",
                     pool.stateful_set
-                ),
-                false => format!(
+                )} else {format!(
                     "{} has {wanted} of {wanted} members ready, but not all pods are up to date.",
                     pool.stateful_set
-                ),
-            });
+                )});
         }
     }
     found

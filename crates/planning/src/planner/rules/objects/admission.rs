@@ -59,9 +59,10 @@ impl PoolWithNewPods<'_> {
 
     fn refuse(&self, input: &PlanInput<'_>, found: &mut Findings, why: &str) {
         let Some(pool) = input.model.pool(self.set) else { return };
-        let present: Vec<&LiveObject> = match self.replace {
-            true => input.observed.pods_of(self.set).map(|(_, pod)| pod).collect(),
-            false => Vec::new(),
+        let present: Vec<&LiveObject> = if self.replace {
+            input.observed.pods_of(self.set).map(|(_, pod)| pod).collect()
+        } else {
+            Vec::new()
         };
         if quota::fits_after_restart(why, &present, pool.replicas()) {
             return;

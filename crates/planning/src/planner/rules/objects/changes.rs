@@ -108,9 +108,10 @@ fn creation(
             drifted_by: None,
         });
     });
-    let because = match orphans::for_stateful_set(input, key).is_empty() {
-        true => DEFAULT_CREATE_REASON,
-        false => REASON_MISSING,
+    let because = if orphans::for_stateful_set(input, key).is_empty() {
+        DEFAULT_CREATE_REASON
+    } else {
+        REASON_MISSING
     };
     match input.previews.get(key).map(|previewed| &previewed.result) {
         Some(Preview::Rejected(why) | Preview::Stale(why)) => {

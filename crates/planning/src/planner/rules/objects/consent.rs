@@ -97,9 +97,10 @@ pub fn consent(input: &PlanInput<'_>, cluster: &str) -> Findings {
             PlanPurpose::Destroy => RefusalDraft::new(
                 format!(
                     "{impact}. This file {}, but the cluster belongs to stack `{}`",
-                    match input.stack.clusters.contains_key(cluster) {
-                        true => "declares the cluster with a different engine",
-                        false => "does not declare the cluster",
+                    if input.stack.clusters.contains_key(cluster) {
+                        "declares the cluster with a different engine"
+                    } else {
+                        "does not declare the cluster"
                     },
                     input.stack.name
                 ),

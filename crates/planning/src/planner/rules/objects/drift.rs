@@ -19,9 +19,10 @@ pub fn report(input: &PlanInput<'_>, mut changes: Changes) -> (Changes, Findings
     for (key, change) in &mut changes {
         match (change.operation, drifts.get(key).map(|drift| drift.kind)) {
             (ChangeOperation::Create, Some(DriftKind::Deleted)) => {
-                change.reason = match !orphans::for_stateful_set(input, key).is_empty() {
-                    true => REASON_DELETED.to_owned(),
-                    false => "it was deleted outside tsinfra".to_owned(),
+                change.reason = if !orphans::for_stateful_set(input, key).is_empty() {
+                    REASON_DELETED.to_owned()
+                } else {
+                    "it was deleted outside tsinfra".to_owned()
                 };
             }
             (ChangeOperation::Update | ChangeOperation::Replace, kind) => {

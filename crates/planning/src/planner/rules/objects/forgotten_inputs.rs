@@ -29,12 +29,13 @@ pub fn warn(input: &PlanInput<'_>, changes: &Changes) -> Findings {
         },
     );
     let pools: Vec<String> = shrinking.collect();
-    let scale_in = match pools.is_empty() {
-        true => String::new(),
-        false => format!(
+    let scale_in = if pools.is_empty() {
+        String::new()
+    } else {
+        format!(
             " This plan decommissions members and deletes their PVCs, possibly for that reason alone: it scales in {}.",
             summarize_names(&pools.iter().map(String::as_str).collect::<Vec<_>>())
-        ),
+        )
     };
     found.note(format!(
         "Warning: the last apply set the {noun} {}, which now {has}.{scale_in} If that is unintended, pass the same \

@@ -125,9 +125,10 @@ fn field_reason(
         }
         Kind::Secret if field.path.contains(ANNOTATION_NAMES) => {
             let declared = stack.clusters.get(cluster?).and_then(extra_names);
-            Some(match declared.as_deref() == live.annotation(ANNOTATION_EXTRA_NAMES) {
-                true => "the certificates must cover the names of the new members".to_owned(),
-                false => "the stack changes `tls.names`".to_owned(),
+            Some(if declared.as_deref() == live.annotation(ANNOTATION_EXTRA_NAMES) {
+                "the certificates must cover the names of the new members".to_owned()
+            } else {
+                "the stack changes `tls.names`".to_owned()
             })
         }
         Kind::Secret if field.path.contains(ANNOTATION_RENEWED) => {

@@ -43,9 +43,10 @@ pub fn change(claim: &ClaimExpansion<'_>, reason: &str) -> Change {
     Change {
         operation: ChangeOperation::Update,
         reason: reason.to_owned(),
-        summary: match claim.needs_larger_request() {
-            true => format!("expands to {size} while its member keeps running"),
-            false => format!("expansion to {size} has not finished yet"),
+        summary: if claim.needs_larger_request() {
+            format!("expands to {size} while its member keeps running")
+        } else {
+            format!("expansion to {size} has not finished yet")
         },
         fields: expansion::fields(claim),
     }

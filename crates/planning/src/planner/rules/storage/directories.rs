@@ -148,13 +148,14 @@ fn fix_for_foreign_volume() -> String {
 fn fix_for_own_volume(input: &PlanInput<'_>, live: &LiveObject) -> String {
     let Some(tier) = live.label(LABEL_TIER) else { return fix_for_foreign_volume() };
     let address = input.stack.tier_address(tier);
-    match input.stack.storage.contains_key(tier) {
-        true => format!(
+    if input.stack.storage.contains_key(tier) {
+        format!(
             "the directory holds data of `{address}`. Keep the directory in that tier, or {FIX_SHARED_DIRECTORY}"
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "the directory holds data of `{address}`. Add that tier back to the stack, or add a [[moved]] block if you \
              renamed it"
-        ),
+        )
     }
 }

@@ -96,16 +96,15 @@ pub fn warn_partial_retention(input: &PlanInput<'_>, changes: &Changes) -> Findi
             continue;
         }
         let list = |sets: BTreeSet<String>| sets.into_iter().collect::<Vec<_>>().join(", ");
-        let to_keep = match held.contains(cluster) {
+        let to_keep = if held.contains(cluster) {
             // A volume with this annotation is deleted regardless of its reclaim policy.
-            true => format!(
+            format!(
                 "remove the {ANNOTATION_PURGE_WITH} annotation (set by an interrupted destroy) from the volumes that \
                  would be deleted,"
-            ),
-            false => {
-                "set `persistentVolumeReclaimPolicy: Retain` on the volumes that would be deleted,"
-                    .to_owned()
-            }
+            )
+        } else {
+            "set `persistentVolumeReclaimPolicy: Retain` on the volumes that would be deleted,"
+                .to_owned()
         };
         found.note(format!(
             "Warning: data loss. This plan keeps the volumes of {} but deletes the volumes of {}. The database cannot \

@@ -19,18 +19,17 @@ pub fn missing_claim_refusal(member: &IncompleteMember, input: &PlanInput<'_>) -
     let IncompleteMember { pod, kept, missing, .. } = member;
     let (has_none, missing_names) = (kept.is_empty(), join_names(missing));
     let kept = join_names(kept);
-    let reason = match has_none {
-        true => {
-            let pvcs = if missing.len() == 1 { "PVC" } else { "PVCs" };
-            format!(
-                "the database still lists {}, but the member is missing {pvcs} {missing_names} and would start empty",
-                pod.name
-            )
-        }
-        false => format!(
+    let reason = if has_none {
+        let pvcs = if missing.len() == 1 { "PVC" } else { "PVCs" };
+        format!(
+            "the database still lists {}, but the member is missing {pvcs} {missing_names} and would start empty",
+            pod.name
+        )
+    } else {
+        format!(
             "{} still has PVC {kept} but is missing {missing_names}, so it would start with incomplete data",
             pod.name,
-        ),
+        )
     };
     if member.is_force_removed {
         let help = format!("run `tsinfra replace STACK {}` to resume the replacement", pod.name);
@@ -133,10 +132,8 @@ pub fn leftover_data_refusal(input: &PlanInput<'_>, claims: &[ObjectKey]) -> Ref
             let live = input.observed.objects.get(*volume);
             live.is_some_and(|live| live.as_volume().local_path().is_some())
         };
-        let clear = match volumes.iter().any(is_directory) {
-            true => " and wipe their directories",
-            false => "",
-        };
+        let clear =
+            if volumes.iter().any(is_directory) { " and wipe their directories" } else { "" };
         format!("delete the volumes{clear}, so that {each} {}", empty_start_help("MEMBER"))
     };
     let restore_help = rebind_help(input, claims, &pvc_names);
@@ -144,13 +141,12 @@ pub fn leftover_data_refusal(input: &PlanInput<'_>, claims: &[ObjectKey]) -> Ref
     let pool = claims
         .first()
         .and_then(|claim| input.desired.pool_of(&input.stack.names.set_of_claim(claim)?));
-    let new_cluster_help = match pool.is_some_and(|(cluster, _, _)| {
+    let new_cluster_help = if pool.is_some_and(|(cluster, _, _)| {
         ownership::remaining_clusters(input).all(|left| left != cluster)
     }) {
-        true => {
-            ". To create a new cluster and leave the old data untouched, run `tsinfra apply STACK --refresh-only` first"
-        }
-        false => "",
+        ". To create a new cluster and leave the old data untouched, run `tsinfra apply STACK --refresh-only` first"
+    } else {
+        ""
     };
     RefusalDraft::new(
         reason,

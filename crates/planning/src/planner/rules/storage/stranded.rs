@@ -99,12 +99,13 @@ pub fn refuse(cluster: &StrandedCluster<'_>) -> Findings {
         "the cluster's PVCs were deleted, but its data remains on {}. This plan would start the cluster without that data",
         count(current.len() + others.len(), "volume"),
     );
-    let empty = match is_partly_rebound {
-        true => String::new(),
-        false => format!(
+    let empty = if *is_partly_rebound {
+        String::new()
+    } else {
+        format!(
             ". To create an empty database instead, confirm with only --consent {}",
             consent(model, START_EMPTY)
-        ),
+        )
     };
     let refusal = if gaps.is_empty() && !current.is_empty() {
         let rebind = consent(model, REBIND);

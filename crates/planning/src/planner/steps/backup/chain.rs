@@ -42,17 +42,18 @@ impl<'a> TaskChain<'a> {
             format!(" beside {}", summarize_names(&names))
         };
         let title = format!("start restic{beside}, and open {}", repository.title());
-        let jobs = match members.is_empty() {
-            false => JobPlacement::Members(members),
-            // The files in a PVC belong to the members' user.
-            true => {
+        let jobs =
+            if members.is_empty() {
+                // The files in a PVC belong to the members' user.
+
                 let pool = cluster.pools.iter().find(|it| it.role.stores_data());
                 let set = pool.and_then(|it| input.desired.objects.get(&it.stateful_set));
                 JobPlacement::Anywhere(inherited_spec(set.map_or(&serde_json::Value::Null, |it| {
                     StatefulSetView(&it.manifest).template().0
                 })))
-            }
-        };
+            } else {
+                JobPlacement::Members(members)
+            };
         let mut chain = Self { address, cluster, repository, after };
         chain.then(plan, BackupTask::Open { jobs, create }, title, "restic runs in Jobs");
         chain

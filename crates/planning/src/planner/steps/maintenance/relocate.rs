@@ -114,11 +114,10 @@ impl<'a> Relocation<'a> {
         let claims =
             member.storage.iter().map(|it| (it.key.clone(), member.address.clone())).collect();
         label_claims::step(input, plan, (cluster.name, cluster, pool), claims, joined);
-        let outcome = match cluster.engine.info().rebalances_automatically {
-            true => "The database then rebalances data onto it",
-            false => {
-                "To move data back onto it, set `scale_out = \"migrate\"` and run `tsinfra apply STACK`"
-            }
+        let outcome = if cluster.engine.info().rebalances_automatically {
+            "The database then rebalances data onto it"
+        } else {
+            "To move data back onto it, set `scale_out = \"migrate\"` and run `tsinfra apply STACK`"
         };
         plan.findings
             .note(format!("{name} will rejoin as an empty member on another node. {outcome}."));

@@ -74,16 +74,15 @@ pub fn plan(input: &PlanInput<'_>, selection: &Selection) -> Option<Plan> {
         && input.stack.requested == RequestedOperation::Nothing
         && selection.is_all();
     for cluster in &clusters {
-        match is_apply {
-            true => {
-                Takeover { input, cluster, plan: &mut draft, inventory: &mut inventory }.steps()
-            }
-            false => draft.findings.block(
+        if is_apply {
+            Takeover { input, cluster, plan: &mut draft, inventory: &mut inventory }.steps()
+        } else {
+            draft.findings.block(
                 input.stack.cluster_address(&cluster.name),
                 Rule::Import,
                 "the stack has not taken the cluster over yet",
                 "first run `tsinfra apply STACK`, without --target or --exclude",
-            ),
+            )
         }
     }
     state::store_database_ids(input, &mut inventory);

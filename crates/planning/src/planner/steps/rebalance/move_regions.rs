@@ -106,13 +106,14 @@ pub fn runnable_moves(
     let mut expected = topology.clone();
     expected.busy.retain(|change| !driver(cluster.database.engine).is_group_move(change));
     let storing = || cluster.pools.iter().filter(|pool| pool.role.stores_data());
-    let note_text = match departing.is_empty() {
-        true => move_blocker(plan, (name, &expected), regions, (&filling.layout, &filling.outcome))
-            .map(|why| format!("{note_prefix}: {why}.")),
-        false => Some(
+    let note_text = if departing.is_empty() {
+        move_blocker(plan, (name, &expected), regions, (&filling.layout, &filling.outcome))
+            .map(|why| format!("{note_prefix}: {why}."))
+    } else {
+        Some(
             "Rebalancing is deferred to the next plan, because this plan removes members."
                 .to_owned(),
-        ),
+        )
     };
     if let Some(note_text) = note_text {
         plan.findings.note_for(storing().map(|pool| &pool.stateful_set), note_text);
@@ -242,9 +243,10 @@ pub fn steps(
             let group = regions.replica_map.groups[group as usize];
             let version = versions::release(input, declared);
             let moved = GroupMove { group, database, version, from: &now, to: &then };
-            let holds = match regions.replica_map.has_sizes {
-                true => format!(" ({})", size(replica_move.bytes)),
-                false => String::new(),
+            let holds = if regions.replica_map.has_sizes {
+                format!(" ({})", size(replica_move.bytes))
+            } else {
+                String::new()
             };
             for mut change in driver(declared.engine).move_group(&moved, because) {
                 change.title = format!("{}{holds} of {database} from {from} to {to}", change.title);
@@ -343,9 +345,10 @@ pub fn prepare_moves(
     (name, cluster): (&str, &DesiredCluster),
 ) -> BTreeSet<StepId> {
     let after = last_cluster_steps(plan, name, cluster);
-    match waits::idle_waits(plan, name).is_empty() {
-        true => waits::wait_idle(input, plan, (name, "moves"), 0, after),
-        false => after,
+    if waits::idle_waits(plan, name).is_empty() {
+        waits::wait_idle(input, plan, (name, "moves"), 0, after)
+    } else {
+        after
     }
 }
 

@@ -139,13 +139,10 @@ impl<'a> MemberReplacement<'a> {
         }
         waits::add_join(plan, (failed.name, pool), join);
         let engine = input.stack.clusters.get(failed.name).map(|it| driver(it.engine));
-        let outcome = match engine.is_some_and(|engine| engine.info().rebalances_automatically) {
-            true => {
-                "The other members rebuild the lost replicas, and the database then rebalances data onto the empty member"
-            }
-            false => {
-                "The other members rebuild and keep the lost replicas, so the empty member receives only new data"
-            }
+        let outcome = if engine.is_some_and(|engine| engine.info().rebalances_automatically) {
+            "The other members rebuild the lost replicas, and the database then rebalances data onto the empty member"
+        } else {
+            "The other members rebuild and keep the lost replicas, so the empty member receives only new data"
         };
         plan.findings
             .note(format!("{} will rejoin as an empty member. {outcome}.", failed.pod.name));

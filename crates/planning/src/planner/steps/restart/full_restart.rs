@@ -45,9 +45,10 @@ pub fn restart_all(
     {
         after = waits::wait_idle(input, plan, (name, ALL_POOLS), 0, after);
     }
-    let because = match is_down_after_expiry(input, name) {
-        true => "members with new certificates reject members with expired ones",
-        false => "members on the old and new versions cannot communicate",
+    let because = if is_down_after_expiry(input, name) {
+        "members with new certificates reject members with expired ones"
+    } else {
+        "members on the old and new versions cannot communicate"
     };
     let mut restarted = BTreeSet::new();
     for (key, pod) in pods {

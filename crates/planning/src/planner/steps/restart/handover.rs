@@ -64,10 +64,7 @@ pub fn steps(
             "{} is the leader. If the leader's pod stops before a new leader is elected, the database may stop responding. \
              tsinfra therefore transfers leadership first, without stopping the pod.{}",
             host(address),
-            match voters < MIN_VOTERS {
-                true => "",
-                false => " After this restart, pods delay their shutdown until a new leader is elected.",
-            }
+            if voters < MIN_VOTERS {""} else {" After this restart, pods delay their shutdown until a new leader is elected."}
         ));
     }
     let (object, cluster) = (key.clone(), cluster.to_owned());

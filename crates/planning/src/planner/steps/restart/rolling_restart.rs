@@ -106,9 +106,10 @@ impl<'a> RollingRestart<'a> {
             return;
         }
         let requested = facts::membership::members::is_restart_requested(input, pool).then_some(
-            match input.desired.pods_to_move.is_empty() {
-                true => "you requested a restart",
-                false => "the member must move to another node to restore `spread`",
+            if input.desired.pods_to_move.is_empty() {
+                "you requested a restart"
+            } else {
+                "the member must move to another node to restore `spread`"
             },
         );
         let why = because.filter(|_| set.is_some()).or(requested);
@@ -227,15 +228,14 @@ pub fn restart_broken(
 ) -> BTreeSet<StepId> {
     for (key, pod) in broken {
         let object = (*key).clone();
-        let (symptom, expect) = match pod.is_ready() {
-            true => {
-                let (cluster, address) = (cluster.to_owned(), address(input, key));
-                (
-                    "unreachable from the database",
-                    Expect::MemberUnreachable { object, cluster, address },
-                )
-            }
-            false => ("not ready", Expect::NotReady { object, uid: pod.uid().to_owned() }),
+        let (symptom, expect) = if pod.is_ready() {
+            let (cluster, address) = (cluster.to_owned(), address(input, key));
+            (
+                "unreachable from the database",
+                Expect::MemberUnreachable { object, cluster, address },
+            )
+        } else {
+            ("not ready", Expect::NotReady { object, uid: pod.uid().to_owned() })
         };
         let title = format!("restart {} {} ({symptom})", pool.title, key.name);
         let (action, until) = recreate_pod(&pool.stateful_set, (key, pod));

@@ -36,9 +36,10 @@ pub fn check_with_placement(
     let (indexes, layout): (BTreeSet<u32>, _) =
         (indexes.map(|(it, _)| it).collect(), regions.layout());
     let mut colocations = SeparationLoss::from_removal(&layout, &indexes);
-    let cause = match colocations.is_empty() {
-        true => ColocationCause::for_moves(regions.locations),
-        false => cause(topology, &removed, why),
+    let cause = if colocations.is_empty() {
+        ColocationCause::for_moves(regions.locations)
+    } else {
+        cause(topology, &removed, why)
     };
     let moves = |group: &u32| layout.holders(*group).iter().any(|it| indexes.contains(it));
     let groups = layout.groups().filter(moves).collect();
@@ -57,9 +58,10 @@ pub fn check_without_placement(
 ) {
     let Some((topology, removed)) = removed(input, plan, (name, cluster)) else { return };
     let Some(declared) = input.stack.clusters.get(name) else { return };
-    let replicas = match topology.databases.is_empty() {
-        true => declared.schema_replication.max(declared.data_replication),
-        false => topology.max_replicas(),
+    let replicas = if topology.databases.is_empty() {
+        declared.schema_replication.max(declared.data_replication)
+    } else {
+        topology.max_replicas()
     };
     let storing = || cluster.pools.iter().filter(|pool| pool.role.stores_data());
     let members = topology.members.iter().filter(|(address, member)| {
@@ -93,9 +95,10 @@ fn cause(topology: &Topology, removed: &BTreeSet<String>, why: &str) -> Colocati
     let has_failed = |address: &String| {
         topology.members.get(address).is_some_and(|it| it.state == MemberState::Unknown)
     };
-    match removed.iter().any(has_failed) {
-        true => ColocationCause::Failed(names),
-        false => ColocationCause::NotEmptied(names, why.to_owned()),
+    if removed.iter().any(has_failed) {
+        ColocationCause::Failed(names)
+    } else {
+        ColocationCause::NotEmptied(names, why.to_owned())
     }
 }
 

@@ -210,9 +210,10 @@ pub fn drain(
     let step = Step {
         action,
         title: heading,
-        because: match is_storing {
-            true => format!("a {title} must be drained before it is removed"),
-            false => format!("the other {title}s must remove it from their membership list"),
+        because: if is_storing {
+            format!("a {title} must be drained before it is removed")
+        } else {
+            format!("the other {title}s must remove it from their membership list")
         },
         expects,
         after,

@@ -92,9 +92,10 @@ fn remove_leftover_member(
         Err(why) => {
             let member = member?;
             let holds = wording::replica_count(member.regions, terms_for_member(&member.kind));
-            let restore_help = match retired_pools::is_retired(desired) {
-                true => "To restore the member, add its pool back to the stack".to_owned(),
-                false => "To restore the member, increase `nodes`".to_owned(),
+            let restore_help = if retired_pools::is_retired(desired) {
+                "To restore the member, add its pool back to the stack".to_owned()
+            } else {
+                "To restore the member, increase `nodes`".to_owned()
             };
             let forced =
                 forced_removal::forced_removal(input, shrinking.cluster, topology, &address);

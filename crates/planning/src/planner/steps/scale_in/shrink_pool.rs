@@ -102,9 +102,10 @@ fn shrink(
     let timeout = durations::ready_seconds(shrinking.desired);
     let step =
         Step { expects, until, ..Step::immediate(action, title, &change.reason, after, timeout) };
-    match is_last {
-        true => stateful_set::add_step(input, plan, (set, update_id(set)), step),
-        false => plan.add_step(StepName::Shrink(set, ordinal), step),
+    if is_last {
+        stateful_set::add_step(input, plan, (set, update_id(set)), step)
+    } else {
+        plan.add_step(StepName::Shrink(set, ordinal), step)
     }
 }
 

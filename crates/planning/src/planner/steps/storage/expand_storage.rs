@@ -37,9 +37,10 @@ pub fn add_expansion_steps(
         let class = live.as_claim().class_name().unwrap_or_default();
         let mut after = after.clone();
         after.extend(after_reconcile(&ObjectKey::cluster_scoped(Kind::StorageClass, class)));
-        match expansion::has_member(input, pool, key) {
-            true => first.push(expansion::expand_id(key)),
-            false => after.extend(after_reconcile(&pool.stateful_set)),
+        if expansion::has_member(input, pool, key) {
+            first.push(expansion::expand_id(key))
+        } else {
+            after.extend(after_reconcile(&pool.stateful_set))
         }
         add_step(plan, &claim, "the stack increases the storage size of its pool", after);
     }
@@ -73,9 +74,10 @@ fn add_step(
         from: from.to_owned(),
         to: size.to_owned(),
     };
-    let title = match claim.needs_larger_request() {
-        true => format!("expand {key} to {size}"),
-        false => format!("wait for the pending expansion of {key} to {size}"),
+    let title = if claim.needs_larger_request() {
+        format!("expand {key} to {size}")
+    } else {
+        format!("wait for the pending expansion of {key} to {size}")
     };
     let until = Until::Expanded { claim: key.clone(), size: size.to_owned() };
     let step = Step { until, ..Step::immediate(action, title, because, after, EXPAND_SECONDS) };

@@ -55,9 +55,10 @@ impl HelperJob<'_> {
                 Expect::Gone { object: job.clone() }
             }
             Some(live) => {
-                let step = match live.as_job().is_suspended() {
-                    true => Some(start(BTreeSet::new())),
-                    false => (!job::has_condition(&live.value, "Complete")).then(|| self.wait()),
+                let step = if live.as_job().is_suspended() {
+                    Some(start(BTreeSet::new()))
+                } else {
+                    (!job::has_condition(&live.value, "Complete")).then(|| self.wait())
                 };
                 let done = step.map(|step| plan.add_step(StepName::JobCompleted(job), step));
                 let step =

@@ -131,9 +131,12 @@ pub fn unused_preconditions(
 ) -> Vec<Expect> {
     let pod = Expect::Gone { object: decommissioned.object().clone() };
     let set = input.stack.names.owner_of_claim(claim);
-    let set = set.map(|(object, replicas)| match input.observed.objects.contains_key(&object) {
-        true => Expect::ReplicasAtMost { object, replicas },
-        false => Expect::Gone { object },
+    let set = set.map(|(object, replicas)| {
+        if input.observed.objects.contains_key(&object) {
+            Expect::ReplicasAtMost { object, replicas }
+        } else {
+            Expect::Gone { object }
+        }
     });
     set.into_iter().chain([pod, decommissioned]).collect()
 }

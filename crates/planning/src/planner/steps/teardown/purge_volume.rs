@@ -70,9 +70,10 @@ impl Purge {
 
     /// The ID of the step that deletes the volume. A leftover volume's ID includes its name, because its PVC name may be reused.
     pub fn id(&self) -> StepId {
-        match self.is_leftover {
-            true => StepName::PurgeLeftover(&self.claim, &self.volume.name).into(),
-            false => StepName::Purge(&self.claim).into(),
+        if self.is_leftover {
+            StepName::PurgeLeftover(&self.claim, &self.volume.name).into()
+        } else {
+            StepName::Purge(&self.claim).into()
         }
     }
 
@@ -86,9 +87,10 @@ impl Purge {
             claim: claim_uid.clone(),
         };
         let step = Step {
-            title: match is_leftover {
-                true => format!("delete {volume}, left over from {claim}"),
-                false => format!("delete the volume of {claim}"),
+            title: if is_leftover {
+                format!("delete {volume}, left over from {claim}")
+            } else {
+                format!("delete the volume of {claim}")
             },
             because: DELETED.to_owned(),
             expects: [vec![belongs, Expect::Gone { object: claim.clone() }], expects].concat(),

@@ -95,14 +95,15 @@ pub fn deletion(
     let step = delete_step((key, live), because, after);
     plan.changes.insert(key.clone(), change);
     // An interrupted run has deleted it already, so it can disappear at any moment.
-    match key.kind == Kind::PersistentVolume && live.is_terminating() {
-        true => Step {
+    if key.kind == Kind::PersistentVolume && live.is_terminating() {
+        Step {
             action: Action::Await,
             title: format!("wait for {key} to be deleted"),
             expects: Vec::new(),
             ..step
-        },
-        false => step,
+        }
+    } else {
+        step
     }
 }
 

@@ -82,9 +82,10 @@ impl<'a> TierVolumes<'a> {
         let short: Vec<&PoolModel<'_>> = pools_on(input, tier)
             .filter(|pool| node_capacity::needs_recycled_volumes(input, pool))
             .collect();
-        let lacking = match short.is_empty() {
-            true => self.needed.len().saturating_sub(self.free.len()),
-            false => self.needed.len(),
+        let lacking = if short.is_empty() {
+            self.needed.len().saturating_sub(self.free.len())
+        } else {
+            self.needed.len()
         };
         let has_all = |volume: &ObjectKey| {
             short

@@ -43,16 +43,15 @@ pub fn for_rejection(why: &str, engine: EngineKind, namespace: &str) -> String {
 
 fn user_id_fix(engine: EngineKind) -> String {
     let runs_as = "`pod = { service_account = \"...\" }`";
-    match driver(engine).info().image_needs_root {
-        true => {
-            format!(
-                "the image must run as root. Select a ServiceAccount that allows this with {runs_as}. For \
+    if driver(engine).info().image_needs_root {
+        format!(
+            "the image must run as root. Select a ServiceAccount that allows this with {runs_as}. For \
                  OpenShift's `anyuid` SCC, also set `seccomp = false` in `pod`"
-            )
-        }
-        false => format!(
+        )
+    } else {
+        format!(
             "set `pod = {{ user = \"platform\" }}` so that the platform assigns the user ID, or select a \
              ServiceAccount that allows the configured user ID with {runs_as}"
-        ),
+        )
     }
 }

@@ -62,9 +62,12 @@ fn compare(
         ))
     })?;
     let config = set.config.clone()?;
-    let same = |what: &str, live: String, declared: String| match live == declared {
-        true => Ok(()),
-        false => Err(differs(format!("{what} is {live}, but the stack sets {declared}"))),
+    let same = |what: &str, live: String, declared: String| {
+        if live == declared {
+            Ok(())
+        } else {
+            Err(differs(format!("{what} is {live}, but the stack sets {declared}")))
+        }
     };
     same("the role", config.role.as_str().to_owned(), pool.role.as_str().to_owned())?;
     let replicas = set.live.as_set().replicas().unwrap_or(1);
@@ -125,11 +128,12 @@ fn compare(
     if !input.observed.pods_of(key).all(|(_, pod)| pod.has_labels(&names.selector)) {
         return Err(differs("`selector` does not match all of its pods".to_owned()));
     }
-    match set.live.is_rolled_out(replicas) && !set.live.is_terminating() {
-        true => Ok(()),
-        false => Err(Unsupported::new(
+    if set.live.is_rolled_out(replicas) && !set.live.is_terminating() {
+        Ok(())
+    } else {
+        Err(Unsupported::new(
             "not all of its pods are ready and up to date",
             "wait for the rollout to finish, or repair the members with the tool that runs them",
-        )),
+        ))
     }
 }

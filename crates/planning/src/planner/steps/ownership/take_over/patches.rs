@@ -109,9 +109,10 @@ impl Takeover<'_, '_> {
                 patch["spec"]["publishNotReadyAddresses"] = json!(true);
             }
         }
-        let because = match key.kind.info().is_replaced_on_import {
-            true => "the next plan replaces it, because a pod with two budgets cannot be evicted",
-            false => "it belongs to the imported cluster",
+        let because = if key.kind.info().is_replaced_on_import {
+            "the next plan replaces it, because a pod with two budgets cannot be evicted"
+        } else {
+            "it belongs to the imported cluster"
         };
         (patch, because)
     }
