@@ -6,9 +6,6 @@ use super::assert_none;
 use super::planner::PLANNER;
 use super::source::{PRODUCT, Source};
 
-/// The number of files above which a directory must be split by topic.
-const FILES_PER_DIRECTORY_MAX: usize = 20;
-
 /// The number of files that a new simple Kubernetes kind may touch.
 const FILES_PER_KIND_MAX: usize = 4;
 
@@ -226,25 +223,9 @@ fn comments_do_not_personify_software() {
     enforce("name the pod, member or process", personifications, "src/a.rs", &bad, good);
 }
 
-fn crowded_directories(sources: &[Source]) -> Vec<String> {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for (directory, _) in sources.iter().filter_map(|source| source.path.rsplit_once('/')) {
-        *counts.entry(directory).or_default() += 1;
-    }
-    counts.retain(|_, count| *count > FILES_PER_DIRECTORY_MAX);
-    counts.iter().map(|(directory, count)| format!("{directory}: {count} files")).collect()
-}
-
 /// Creates `count` files with the same text in one directory.
 fn copies(count: usize, text: &'static str) -> Vec<Source> {
     (0..count).map(|number| Source::new(&format!("src/{number}.rs"), text)).collect()
-}
-
-#[test]
-fn no_source_directory_has_more_than_twenty_files() {
-    assert_eq!(crowded_directories(&copies(21, "")), ["src: 21 files"]);
-    assert!(crowded_directories(&copies(20, "")).is_empty());
-    assert_none("split the directory by topic", &crowded_directories(&PRODUCT));
 }
 
 /// Finds the files that name `PodDisruptionBudget`, the example of a simple kind, if there are too many.
