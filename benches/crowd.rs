@@ -5,6 +5,7 @@
 #![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 use std::time::Duration;
+use tsinfra::plan::operation::Operation;
 
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
@@ -143,7 +144,7 @@ fn large_stack(members: u32) -> Stack {
 
 async fn make_plan(world: &Sandbox, stack: &Stack) -> Plan {
     let request =
-        PlanRequest { stack, digest: "of-a-bench", purpose: PlanPurpose::Apply, consents: &[] };
+        PlanRequest { stack, digest: "of-a-bench", operation: Operation::Apply, consents: &[] };
     let plan = survey::plan(world, &request).await.expect("a plan");
     assert!(plan.refusals.is_empty(), "{:?}", plan.refusals);
     plan

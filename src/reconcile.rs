@@ -10,6 +10,7 @@ mod request;
 mod saved;
 pub mod unattended;
 
+use crate::plan::operation::Operation;
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,8 +18,8 @@ use std::time::Duration;
 pub use limits::RunLimits;
 use limits::RunSupervisor;
 use replan::{REPLANS_MAX, ResumableApply};
-use request::ResolvedRequest;
-pub use request::{ReconcileOperation, ReconcileRequest};
+
+pub use request::ReconcileRequest;
 pub use saved::SavedApplyError;
 
 use crate::apply::event::{ReplanEvent, StepEvent};
@@ -128,16 +129,17 @@ impl Reconciler<'_> {
         &self,
         request: &ReconcileRequest<'_>,
     ) -> Result<(Plan, ReconcileEnd), PlanError> {
-        let is_apply = request.planning.purpose == PlanPurpose::Apply;
+        let operation = &request.planning.operation;
         // A backup that has become stale starts over, which is the decision of its caller.
-        let can_replan = is_apply && !matches!(request.operation, ReconcileOperation::Backup(..));
-        let is_maintenance = request.operation.is_maintenance();
+        let can_replan = operation.purpose() == PlanPurpose::Apply
+            && !matches!(operation, Operation::Backup { .. });
+        // Such a task is complete only when planning it again finds nothing to do.
+        let is_maintenance = matches!(operation, Operation::Maintenance { .. });
         // An unattended run decides again after each plan.
         let has_follow_ups = is_maintenance
-            || is_apply
-                && matches!(request.operation, ReconcileOperation::Converge(_))
+            || matches!(operation, Operation::Apply | Operation::Drill { .. })
                 && self.limits.repair.is_none();
-        let mut request = request.resolve(self.world).await?;
+        let mut request = request.clone();
         let mut plan = request.plan(self.world).await?;
         let mut end = self.approve_and_execute(&plan, can_replan.then_some(&request)).await;
         for round in 1..=if is_maintenance { MAINTENANCE_PLANS_MAX } else { REPLANS_MAX } {
@@ -194,7 +196,7 @@ impl Reconciler<'_> {
     async fn approve_and_execute(
         &self,
         plan: &Plan,
-        replan: Option<&ResolvedRequest<'_>>,
+        replan: Option<&ReconcileRequest<'_>>,
     ) -> ReconcileEnd {
         let plan = &*missing::refuse(self.world, plan).await;
         (self.on_event)(ReconcileEvent::Planned(plan));
@@ -225,7 +227,11 @@ impl Reconciler<'_> {
     }
 
     /// Executes an approved plan. If the plan becomes stale and `replan` is set, continues with a new plan.
-    async fn execute(&self, approved: &Plan, replan: Option<&ResolvedRequest<'_>>) -> ReconcileEnd {
+    async fn execute(
+        &self,
+        approved: &Plan,
+        replan: Option<&ReconcileRequest<'_>>,
+    ) -> ReconcileEnd {
         let Self { world, stop, on_event, .. } = *self;
         on_event(ReconcileEvent::Applying(approved));
         let lock_request = &LockRequest {
@@ -241,11 +247,10 @@ impl Reconciler<'_> {
         };
         let (last, outcome) = match replan {
             Some(replan) => {
-                let (request, scope) = (&replan.planning(), replan.scope());
                 let apply = ResumableApply {
                     world,
-                    request,
-                    scope,
+                    request: &replan.planning,
+                    selection: &replan.selection,
                     approved,
                     lock_request,
                     stop,

@@ -4,9 +4,10 @@ use super::exit::CommandError;
 use super::input::source::StackSource;
 use super::output::delay::report_delays;
 use super::output::screen::Screen;
+use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
-use crate::reconcile::{ReconcileOperation, ReconcileRequest};
+use crate::reconcile::ReconcileRequest;
 use crate::survey::{PlanError, PlanRequest};
 use crate::world::World;
 
@@ -17,20 +18,22 @@ pub(super) async fn plan(
     consents: &[String],
     selection: &Selection,
 ) -> Result<Plan, CommandError> {
-    let request = request(source, purpose, consents, ReconcileOperation::Converge(selection));
+    let request = ReconcileRequest {
+        selection: selection.clone(),
+        ..request(source, purpose.into(), consents)
+    };
     let plan = report_delays(world, request.plan(world), Screen::stderr_line).await;
     plan.map_err(|error| failure(source, error))
 }
 
 pub(super) fn request<'a>(
     source: &'a StackSource,
-    purpose: PlanPurpose,
+    operation: Operation,
     consents: &'a [String],
-    operation: ReconcileOperation<'a>,
 ) -> ReconcileRequest<'a> {
     let StackSource { stack, digest, sources, invocation } = source;
-    let planning = PlanRequest { stack, digest, purpose, consents };
-    ReconcileRequest { planning, operation, invocation, sources }
+    let planning = PlanRequest { stack, digest, operation, consents };
+    ReconcileRequest { planning, selection: Selection::default(), invocation, sources }
 }
 
 pub(super) fn failure(source: &StackSource, why: PlanError) -> CommandError {

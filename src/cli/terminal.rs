@@ -1,5 +1,9 @@
 //! Plans and applies a stack from a terminal: prints progress, prompts for approval and handles Ctrl-C.
 
+use crate::plan::operation::Operation;
+use crate::plan::selection::Selection;
+use crate::stack::Stack;
+use crate::survey::PlanError;
 use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::sync::Arc;
@@ -21,7 +25,7 @@ use super::output::screen::Screen;
 use super::{holder, planning, worlds};
 use crate::apply::ApplyOutcome;
 use crate::plan::{Plan, PlanPurpose};
-use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileOperation, Reconciler, RunLimits};
+use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use crate::render;
 use crate::world::World;
 
@@ -50,49 +54,56 @@ impl<'a> Terminal<'a> {
         Ok(())
     }
 
-    pub(super) fn reconcile_file(
+    /// Runs an operation on a part of the stack in a file.
+    pub(super) fn reconcile_selection(
         self,
         file: &Path,
         target: &TargetOptions,
-        purpose: PlanPurpose,
+        operation: Operation,
         consents: &[String],
-        operation: ReconcileOperation<'_>,
+        selection: Selection,
     ) -> Result<Exit, CommandError> {
         self.require_approval_for_json()?;
         let source = source::stack(file, target)?;
-        Ok(self.reconcile(&source, purpose, consents, operation)?.1)
+        let request =
+            ReconcileRequest { selection, ..planning::request(&source, operation, consents) };
+        Ok(self.reconcile(&source, &request)?.1)
+    }
+
+    /// Runs the operation that `resolve` finds for a command's arguments, such as a member's name.
+    pub(super) fn reconcile_resolved(
+        self,
+        file: &Path,
+        target: &TargetOptions,
+        consents: &[String],
+        resolve: impl AsyncFnOnce(&dyn World, &Stack) -> Result<Operation, PlanError>,
+    ) -> Result<(Plan, Exit), CommandError> {
+        self.require_approval_for_json()?;
+        let source = &source::stack(file, target)?;
+        self.reconcile_with(source, async |reconciler| {
+            let operation = resolve(reconciler.world, &source.stack).await?;
+            reconciler.run(&planning::request(source, operation, consents)).await
+        })
     }
 
     /// Plans a stack, and applies the plan after approval. Returns the exit code and the last plan, as an apply may plan again.
     pub(super) fn reconcile(
         self,
         source: &StackSource,
-        purpose: PlanPurpose,
-        consents: &[String],
-        operation: ReconcileOperation<'_>,
+        request: &ReconcileRequest<'_>,
     ) -> Result<(Plan, Exit), CommandError> {
-        self.reconcile_then(source, purpose, consents, operation, async |_, _| ())
+        self.reconcile_with(source, async |reconciler| reconciler.run(request).await)
     }
 
-    /// Like [`Self::reconcile`]. If the last plan succeeds, also runs `then` with the same connection to the cluster.
-    pub(super) fn reconcile_then(
+    /// Like [`Self::reconcile`], for a command that has more to do with the same connection.
+    pub(super) fn reconcile_with(
         self,
         source: &StackSource,
-        purpose: PlanPurpose,
-        consents: &[String],
-        operation: ReconcileOperation<'_>,
-        then: impl AsyncFnOnce(&dyn World, &Plan),
+        work: impl AsyncFnOnce(Reconciler<'_>) -> Result<(Plan, ReconcileEnd), PlanError>,
     ) -> Result<(Plan, Exit), CommandError> {
         let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, self.screen)?;
-        let request = planning::request(source, purpose, consents, operation);
-        let result = self.drive(&world, async |reconciler| {
-            let result = reconciler.run(&request).await;
-            if let Ok((plan, ReconcileEnd::Complete)) = &result {
-                then(reconciler.world, plan).await;
-            }
-            result
-        })?;
-        let (plan, end) = result.map_err(|error| planning::failure(source, error))?;
+        let (plan, end) =
+            self.drive(&world, work)?.map_err(|error| planning::failure(source, error))?;
         Ok((plan, end.into()))
     }
 

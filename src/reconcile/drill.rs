@@ -2,20 +2,18 @@
 //!
 //! Each part is an ordinary plan. The user approves the first one, which shows what the drill creates.
 
+use crate::plan::operation::Operation;
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use db_engine::drivers::driver;
 
 use super::journal::RunJournal;
-use super::{
-    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
-};
+use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use crate::backup::task::BackupResult;
 use crate::backup::{cache, scratch};
-use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
-use crate::stack::{BackupRequest, BackupSpec, Cluster, RequestedOperation, Stack};
+use crate::stack::{BackupRequest, BackupSpec, Cluster, Stack};
 use crate::survey::{
     PlanError, PlanRequest, StackSurvey, {self},
 };
@@ -112,9 +110,8 @@ impl Reconciler<'_> {
         let id = ids.rfind(|id| drill.id.as_ref().is_none_or(|wanted| wanted == id));
         let id = id.ok_or_else(|| DrillError::NoBackup(drill.id.clone()))?;
         let copy = |cluster: &Cluster| {
-            let copy = scratch::stack(stack, backup, cluster, Some(id.clone()));
-            let requested = RequestedOperation::Drill(drill.command());
-            copy.map(|it| Stack { requested, ..it }).map_err(DrillError::NoDrillPath)
+            scratch::stack(stack, backup, cluster, Some(id.clone()))
+                .map_err(DrillError::NoDrillPath)
         };
         let (changed, current) = (copy(declared)?, copy(&as_running(declared, &survey))?);
         let consents = scratch::consents(original.planning.consents, declared, &changed);
@@ -146,6 +143,7 @@ impl Reconciler<'_> {
         let parts = DrillParts {
             reconciler: Reconciler { approve: &approve, on_event: &on_event, ..*self },
             original,
+            command: &drill.command(),
             on_part,
         };
 
@@ -154,10 +152,10 @@ impl Reconciler<'_> {
             return Ok(removed);
         }
         on_part("Restoring the backup into a temporary stack.");
-        let mut end = parts.converge(&current, PlanPurpose::Apply).await;
+        let mut end = parts.apply(&current).await;
         if drill.with_plan && matches!(end, Ok(ReconcileEnd::Complete)) {
             on_part("Applying the stack's changes to the restored copy.");
-            end = parts.converge(&changed, PlanPurpose::Apply).await;
+            end = parts.apply(&changed).await;
         }
         // The copy is removed even after a failure or Ctrl-C. A second Ctrl-C ends the process.
         let uninterrupted = Reconciler { stop: &AtomicBool::new(false), ..parts.reconciler };
@@ -182,8 +180,8 @@ impl Reconciler<'_> {
         };
         on_part("Checking the repository, and recording the result.");
         let request = BackupRequest::Record { backup: backup.name.clone(), id, seconds };
-        let operation = ReconcileOperation::Backup(&request, &drill.command());
-        Ok(parts.reconciler.run(&ReconcileRequest { operation, ..original.clone() }).await?.1)
+        let operation = Operation::Backup { command: drill.command(), request };
+        Ok(parts.reconciler.run(&original.with_operation(operation)).await?.1)
     }
 
     /// Updates the cached list of backups. Like `tsinfra backups`, this shows no plan and needs no approval.
@@ -199,9 +197,9 @@ impl Reconciler<'_> {
         };
         let request = BackupRequest::List(vec![backup.name.clone()]);
         let operation =
-            ReconcileOperation::Backup(&request, &format!("drill STACK {}", backup.name));
+            Operation::Backup { command: format!("drill STACK {}", backup.name), request };
         let reconciler = Reconciler { approve: &|_| true, on_event: &on_event, ..*self };
-        Ok(reconciler.run(&ReconcileRequest { operation, ..original.clone() }).await?.1)
+        Ok(reconciler.run(&original.with_operation(operation)).await?.1)
     }
 }
 
@@ -209,31 +207,19 @@ impl Reconciler<'_> {
 struct DrillParts<'a> {
     reconciler: Reconciler<'a>,
     original: &'a ReconcileRequest<'a>,
+    command: &'a str,
     on_part: &'a dyn Fn(&str),
 }
 
 impl DrillParts<'_> {
-    fn request<'a>(
-        &'a self,
-        stack: &'a Stack,
-        purpose: PlanPurpose,
-        all: &'a Selection,
-    ) -> ReconcileRequest<'a> {
-        let planning = PlanRequest { stack, purpose, ..self.original.planning.clone() };
-        ReconcileRequest {
-            planning,
-            operation: ReconcileOperation::Converge(all),
-            ..self.original.clone()
-        }
+    fn request<'a>(&'a self, stack: &'a Stack, operation: Operation) -> ReconcileRequest<'a> {
+        let planning = PlanRequest { stack, operation, ..self.original.planning.clone() };
+        ReconcileRequest { planning, ..self.original.clone() }
     }
 
-    async fn converge(
-        &self,
-        stack: &Stack,
-        purpose: PlanPurpose,
-    ) -> Result<ReconcileEnd, PlanError> {
-        let all = Selection::default();
-        Ok(self.reconciler.run(&self.request(stack, purpose, &all)).await?.1)
+    async fn apply(&self, stack: &Stack) -> Result<ReconcileEnd, PlanError> {
+        let request = self.request(stack, Operation::Drill { command: self.command.to_owned() });
+        Ok(self.reconciler.run(&request).await?.1)
     }
 
     async fn tear_down(
@@ -241,20 +227,15 @@ impl DrillParts<'_> {
         stack: &Stack,
         announcement: &str,
     ) -> Result<ReconcileEnd, PlanError> {
-        let all = Selection::default();
+        let request = self.request(stack, Operation::EndDrill { command: self.command.to_owned() });
         for round in 0..TEARDOWN_PLANS_MAX {
-            if self
-                .request(stack, PlanPurpose::Destroy, &all)
-                .plan(self.reconciler.world)
-                .await?
-                .is_empty()
-            {
+            if request.plan(self.reconciler.world).await?.is_empty() {
                 return Ok(ReconcileEnd::Complete);
             }
             if round == 0 {
                 (self.on_part)(announcement);
             }
-            match self.converge(stack, PlanPurpose::Destroy).await? {
+            match self.reconciler.run(&request).await?.1 {
                 ReconcileEnd::Complete => {}
                 end => return Ok(end),
             }

@@ -1,5 +1,6 @@
 //! Resumes an apply whose plan became stale. The new plan runs without a prompt if it does nothing beyond the approved plan.
 
+use crate::plan::operation::Operation;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,9 +14,7 @@ use crate::observed::ReadScope;
 use crate::plan::selection::Selection;
 use crate::plan::step::{Action, Step, StepId};
 use crate::plan::{Plan, Refusal};
-use crate::survey::{
-    PlanRequest, requested, {self},
-};
+use crate::survey::{self, PlanRequest};
 use crate::world::World;
 
 /// The most replans in one apply. Dependent changes need a few replans; more indicate a conflict with another writer.
@@ -27,20 +26,12 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(120);
 
 const REPLAN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The part of a stack that an apply covers.
-#[derive(Clone, Copy, Debug)]
-pub enum ApplyScope<'a> {
-    Selected(&'a Selection),
-    /// The replacement of the member with this pod name.
-    Replacement(&'a str),
-}
-
 /// An apply that replans automatically.
 #[derive(Clone, Copy)]
 pub struct ResumableApply<'a> {
     pub world: &'a dyn World,
     pub request: &'a PlanRequest<'a>,
-    pub scope: ApplyScope<'a>,
+    pub selection: &'a Selection,
     pub approved: &'a Plan,
     pub lock_request: &'a LockRequest,
     pub stop: &'a AtomicBool,
@@ -100,7 +91,7 @@ impl ResumableApply<'_> {
         let repeats = |(id, step): (&StepId, &Step)| {
             matches!(step.action, Action::Delete { .. }) && outcome.done.contains(id)
         };
-        matches!(self.scope, ApplyScope::Selected(_))
+        self.request.operation.replaced_pod().is_none()
             || remaining.steps.iter().any(clears_stall) && !remaining.steps.iter().any(repeats)
     }
 
@@ -113,23 +104,15 @@ impl ResumableApply<'_> {
         let started = self.world.elapsed();
         let mut pending = last.steps.iter().filter(|(id, _)| !outcome.done.contains(id));
         let only_waits = pending.all(|(id, step)| step.is_passive() || step.clears_stall(id));
+        let is_replacement = self.request.operation.replaced_pod().is_some();
+        // The refusal of a replacement can mean that the member has recovered. Do not wait for it to fail again.
+        let timeout = if is_replacement { Duration::ZERO } else { REFUSAL_TIMEOUT };
+        let mut request = self.request.clone();
+        if is_replacement && only_waits {
+            request.operation = Operation::FinishReplacement;
+        }
         loop {
-            let (plan, timeout) = match self.scope {
-                ApplyScope::Selected(selection) => (
-                    survey::plan_selection(self.world, self.request, selection).await,
-                    REFUSAL_TIMEOUT,
-                ),
-                ApplyScope::Replacement(_) if only_waits => {
-                    let stack = &requested::finish_replacement(self.request.stack);
-                    let request = PlanRequest { stack, ..self.request.clone() };
-                    (survey::plan(self.world, &request).await, Duration::ZERO)
-                }
-                // A refusal can mean that the member has recovered. Do not wait for it to fail again.
-                ApplyScope::Replacement(member) => (
-                    survey::plan_replacement(self.world, self.request, member).await,
-                    Duration::ZERO,
-                ),
-            };
+            let plan = survey::plan_selection(self.world, &request, self.selection).await;
             let plan = plan.map_err(|why| format!("replanning failed: {why}"))?;
             let mut plan = plan.with_invocation(self.approved.called.clone());
             plan.basis.stack_file.clone_from(&self.approved.basis.stack_file);

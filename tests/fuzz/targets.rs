@@ -161,7 +161,7 @@ fn create_plan(stack: &Stack, observed: &Observed, purpose: PlanPurpose) -> Plan
         observed,
         model: &Model::new(stack, &desired, observed),
         previews: &previews,
-        purpose,
+        operation: &purpose.into(),
         basis: &PlanBasis::default(),
         consents: &BTreeSet::new(),
     });

@@ -48,7 +48,8 @@ impl CostMeter {
     }
 
     fn plan(&mut self, what: &str, stack: &Stack, purpose: PlanPurpose) -> Plan {
-        let request = PlanRequest { stack, digest: "of-a-test", purpose, consents: &[] };
+        let request =
+            PlanRequest { stack, digest: "of-a-test", operation: purpose.into(), consents: &[] };
         let what = format!("plan to {what}");
         let plan = self.measure(&what, async |world| survey::plan(world, &request).await);
         let plan = plan.expect("a plan");

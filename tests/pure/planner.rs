@@ -79,6 +79,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tsinfra::plan::operation::Operation;
 
 use monitored::MonitoredWorld;
 use proptest::prelude::ProptestConfig;
@@ -117,12 +118,76 @@ fn stack(text: &str) -> Stack {
     stack.unwrap_or_else(|errors| panic!("{}", errors.render(false, 100)))
 }
 
-fn plan_for(world: &dyn World, stack: &Stack, purpose: PlanPurpose, consents: &[String]) -> Plan {
-    let request = PlanRequest { stack, digest: "of-a-test", purpose, consents };
-    block_on(survey::plan(world, &request)).unwrap()
+/// A stack with an operation that a command has requested.
+#[derive(Clone)]
+struct Task {
+    stack: Stack,
+    operation: Operation,
 }
 
-fn plan(world: &dyn World, stack: &Stack) -> Plan {
+impl Task {
+    fn new(stack: &Stack, operation: Result<Operation, survey::PlanError>) -> Self {
+        Self { stack: stack.clone(), operation: operation.unwrap() }
+    }
+
+    fn stop(stack: &Stack, address: Option<&str>) -> Self {
+        Self::new(stack, survey::requested::stop(stack, address))
+    }
+
+    fn start(stack: &Stack) -> Self {
+        Self::new(stack, survey::requested::start(stack, None))
+    }
+
+    fn vacate(world: &dyn World, stack: &Stack, node: &str) -> Self {
+        Self::new(stack, block_on(survey::requested::vacate(world, stack, node)))
+    }
+
+    fn restart(world: &dyn World, stack: &Stack, address: Option<&str>) -> Self {
+        Self::new(stack, block_on(survey::requested::restart(world, stack, address)))
+    }
+
+    fn repair(world: &dyn World, stack: &Stack, member: Option<&str>) -> Self {
+        Self::new(stack, block_on(survey::requested::repair(world, stack, member)))
+    }
+
+    fn replace(world: &dyn World, stack: &Stack, member: &str) -> Self {
+        Self::new(stack, block_on(survey::requested::replace(world, stack, member)))
+    }
+}
+
+/// A stack or a task.
+trait Plannable {
+    fn request(&self, purpose: PlanPurpose) -> PlanRequest<'_>;
+}
+
+impl Plannable for Stack {
+    fn request(&self, purpose: PlanPurpose) -> PlanRequest<'_> {
+        PlanRequest { stack: self, digest: "of-a-test", operation: purpose.into(), consents: &[] }
+    }
+}
+
+impl Plannable for Task {
+    fn request(&self, purpose: PlanPurpose) -> PlanRequest<'_> {
+        PlanRequest { operation: self.operation.clone(), ..self.stack.request(purpose) }
+    }
+}
+
+impl<T: Plannable> Plannable for &T {
+    fn request(&self, purpose: PlanPurpose) -> PlanRequest<'_> {
+        (**self).request(purpose)
+    }
+}
+
+fn plan_for(
+    world: &dyn World,
+    stack: &impl Plannable,
+    purpose: PlanPurpose,
+    consents: &[String],
+) -> Plan {
+    block_on(survey::plan(world, &PlanRequest { consents, ..stack.request(purpose) })).unwrap()
+}
+
+fn plan(world: &dyn World, stack: &impl Plannable) -> Plan {
     plan_for(world, stack, PlanPurpose::Apply, &[])
 }
 
@@ -157,7 +222,7 @@ fn run_until(
 }
 
 /// Plans, applies and asserts that the apply completed.
-fn apply_all(world: &dyn World, stack: &Stack) -> Plan {
+fn apply_all(world: &dyn World, stack: &impl Plannable) -> Plan {
     let plan = plan(world, stack);
     let outcome = run(world, &plan);
     assert!(outcome.is_complete(&plan), "{outcome:#?}");

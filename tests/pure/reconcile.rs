@@ -5,15 +5,15 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tsinfra::plan::operation::Operation;
+use tsinfra::survey::requested;
 
 use tsinfra::language;
 use tsinfra::plan::invocation::Invocation;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::Action;
 use tsinfra::plan::{Plan, PlanPurpose};
-use tsinfra::reconcile::{
-    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
-};
+use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Stack;
 use tsinfra::survey::PlanRequest;
@@ -30,8 +30,7 @@ fn retaining(extra: &str) -> Stack {
 /// A caller of `reconcile`.
 struct TestCaller<'a> {
     world: &'a Sandbox,
-    purpose: PlanPurpose,
-    operation: Option<ReconcileOperation<'a>>,
+    operation: Operation,
     /// The number of plans to approve.
     approvals: usize,
     /// Receives each event and the stop flag.
@@ -40,8 +39,7 @@ struct TestCaller<'a> {
 
 impl<'a> TestCaller<'a> {
     fn new(world: &'a Sandbox) -> Self {
-        let purpose = PlanPurpose::Apply;
-        Self { world, purpose, operation: None, approvals: usize::MAX, on_event: &|_, _| () }
+        Self { world, operation: Operation::Apply, approvals: usize::MAX, on_event: &|_, _| () }
     }
 
     /// Returns the last plan, the end, and the order of the main events and approval requests.
@@ -52,10 +50,10 @@ impl<'a> TestCaller<'a> {
             planning: PlanRequest {
                 stack,
                 digest: "of-a-test",
-                purpose: self.purpose,
+                operation: self.operation.clone(),
                 consents: &[],
             },
-            operation: self.operation.unwrap_or(ReconcileOperation::Converge(&all)),
+            selection: all,
             invocation: &Invocation::default(),
             sources: &BTreeMap::new(),
         };
@@ -112,7 +110,7 @@ fn running_world() -> Sandbox {
 /// A destroyed cluster with retained volumes. Changes to its databases can be planned only once it runs again.
 fn destroyed_world() -> Sandbox {
     let world = running_world();
-    let destroy = TestCaller { purpose: PlanPurpose::Destroy, ..TestCaller::new(&world) };
+    let destroy = TestCaller { operation: Operation::Destroy, ..TestCaller::new(&world) };
     destroy.expect(&retaining(""), ReconcileEnd::Complete, "planned approve? applied");
     world
 }
@@ -144,10 +142,11 @@ fn follow_up_plan_needs_its_own_approval() {
 #[test]
 fn one_time_operations_need_no_consent_and_have_no_follow_up() {
     let (stack, world) = (retaining(""), running_world());
-    let caller = |operation| TestCaller { operation: Some(operation), ..TestCaller::new(&world) };
-    let restart = caller(ReconcileOperation::Restart(Some("power-data-1")));
+    let caller = |operation| TestCaller { operation, ..TestCaller::new(&world) };
+    let restart =
+        caller(block_on(requested::restart(&world, &stack, Some("power-data-1"))).unwrap());
     restart.expect(&stack, ReconcileEnd::Complete, "planned approve? applied");
-    let replace = caller(ReconcileOperation::Replace("power-data-1"));
+    let replace = caller(block_on(requested::replace(&world, &stack, "power-data-1")).unwrap());
     let refused = replace.expect(&stack, ReconcileEnd::Refused, "planned");
     assert!(
         refused.refusals[0].reason.contains("power-data-1 is running"),

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+use tsinfra::plan::operation::Operation;
 
 use tsinfra::apply::event::StepEventKind;
 use tsinfra::backup::catalog::{BackupSummary, Catalog, ResticSnapshot};
@@ -13,9 +14,7 @@ use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::plan::PlanPurpose;
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::drill::DrillRequest;
-use tsinfra::reconcile::{
-    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
-};
+use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use tsinfra::rehearsal::faults::fault::Fault::{
     *, {self},
 };
@@ -88,13 +87,16 @@ fn run(
         approve: &|_| true,
         on_event: &on_event,
     };
-    let (all, create) = (Selection::default(), BackupRequest::Create(vec!["nightly".to_owned()]));
-    let request = ReconcileRequest {
-        planning: PlanRequest { stack, digest: "", purpose: PlanPurpose::Apply, consents: &[] },
-        operation: match command {
-            Command::Backup => ReconcileOperation::Backup(&create, "backup STACK"),
-            Command::Apply | Command::Drill => ReconcileOperation::Converge(&all),
+    let operation = match command {
+        Command::Backup => Operation::Backup {
+            command: "backup STACK".to_owned(),
+            request: BackupRequest::Create(vec!["nightly".to_owned()]),
         },
+        Command::Apply | Command::Drill => Operation::Apply,
+    };
+    let request = ReconcileRequest {
+        planning: PlanRequest { stack, digest: "", operation, consents: &[] },
+        selection: Selection::default(),
         invocation: &Default::default(),
         sources: &BTreeMap::new(),
     };

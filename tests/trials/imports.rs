@@ -3,6 +3,7 @@
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+use tsinfra::plan::operation::Operation;
 
 use tsinfra::apply::lock_guard::LockRequest;
 use tsinfra::apply::{self};
@@ -32,7 +33,7 @@ fn operations() -> Vec<TrialOperation> {
         let request = PlanRequest {
             stack: &stack,
             digest: "",
-            purpose: PlanPurpose::Apply,
+            operation: Operation::Apply,
             consents: &consents,
         };
         let plan = block_on(survey::plan(&sandbox, &request)).unwrap();

@@ -3,6 +3,7 @@
 
 use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::plan::PlanPurpose;
+use tsinfra::plan::operation::Operation;
 use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::matrix::{
     TrialOperation, {self},
@@ -10,7 +11,7 @@ use tsinfra::rehearsal::matrix::{
 use tsinfra::rehearsal::soak::{exhaustive_cases, run_all};
 use tsinfra::sandbox::{Prerequisites, Sandbox, SimCluster};
 use tsinfra::stack::Stack;
-use tsinfra::survey::maintenance;
+use tsinfra::survey::requested;
 
 use crate::simulated::block_on;
 
@@ -22,9 +23,9 @@ const STACKS: [(&str, &str); 3] = [
 
 const FAULTS: [Fault; 4] = [Fault::CrashAfter, Fault::AnswerLost, Fault::Late, Fault::Rival];
 
-fn operation(name: String, base: &SimCluster, task: Stack) -> TrialOperation {
+fn operation(name: String, base: &SimCluster, stack: &Stack, task: Operation) -> TrialOperation {
     let operation =
-        block_on(TrialOperation::new(name, base.clone(), task, PlanPurpose::Apply, Vec::new()));
+        block_on(TrialOperation::new(name, base.clone(), stack.clone(), task, Vec::new()));
     assert_eq!(operation.baseline.violations, Vec::<String>::new(), "{}", operation.name);
     assert!(operation.baseline.effects > 0, "{}", operation.name);
     operation
@@ -48,13 +49,14 @@ fn maintenance_survives_faults() {
     for (name, text) in STACKS {
         let stack = tsinfra::language::read(name, text).unwrap();
         let running = block_on(matrix::after_apply(&matrix::initial_world(&stack), &stack));
-        let stop = maintenance::stop(&stack, None).unwrap();
-        let stopped = block_on(matrix::after_apply(&running, &stop));
-        operations.push(operation(format!("{name}: stop"), &running, stop));
+        let stop = requested::stop(&stack, None).unwrap();
+        let stopped = block_on(matrix::after_operation(&running, &stack, &stop));
+        operations.push(operation(format!("{name}: stop"), &running, &stack, stop));
         operations.push(operation(
             format!("{name}: start"),
             &stopped,
-            maintenance::start(&stack, None).unwrap(),
+            &stack,
+            requested::start(&stack, None).unwrap(),
         ));
     }
     for (name, text, pod) in [
@@ -70,8 +72,8 @@ fn maintenance_survives_faults() {
         let node = pod["spec"]["nodeName"].as_str().unwrap().to_owned();
         world.set_cordon(&node, true);
         let task =
-            block_on(maintenance::vacate(&Sandbox::from_snapshot(world.clone()), &stack, &node));
-        operations.push(operation(format!("vacate {name}"), &world, task.unwrap()));
+            block_on(requested::vacate(&Sandbox::from_snapshot(world.clone()), &stack, &node));
+        operations.push(operation(format!("vacate {name}"), &world, &stack, task.unwrap()));
     }
     let mut injections = exhaustive_cases(&operations);
     injections.retain(|(_, faults)| faults.values().all(|fault| FAULTS.contains(fault)));

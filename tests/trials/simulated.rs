@@ -104,7 +104,8 @@ fn recycled() -> TrialOperation {
         let created = matrix::after_apply(&matrix::initial_world(&stack), &stack).await;
         let sandbox = Sandbox::from_snapshot(created);
         let purpose = PlanPurpose::Destroy;
-        let request = PlanRequest { stack: &stack, digest: "", purpose, consents: &[] };
+        let request =
+            PlanRequest { stack: &stack, digest: "", operation: purpose.into(), consents: &[] };
         let plan = survey::plan(&sandbox, &request).await.unwrap();
         let holder = "before".to_owned();
         let lock_request =

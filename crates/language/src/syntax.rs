@@ -98,7 +98,7 @@ fn read_header(root: &TomlTable<'_>, findings: &mut ErrorLog) -> Stack {
         inputs: Default::default(),
         renames: Default::default(),
         names: Default::default(),
-        requested: Default::default(),
+
         modules: Default::default(),
     };
     let table = root.require("stack", "a `[stack]` table with `name = \"plant\"`", findings);

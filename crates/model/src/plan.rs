@@ -11,6 +11,7 @@ pub mod effect;
 pub mod graph;
 pub mod identity;
 pub mod impact;
+pub mod operation;
 pub mod policy;
 pub mod redact;
 pub mod region_impact;

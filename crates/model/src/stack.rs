@@ -10,7 +10,6 @@ pub mod nearest;
 pub mod quantity;
 pub mod inherited;
 pub mod network;
-mod requested;
 mod tls;
 pub mod pod_patch;
 pub mod schedule;
@@ -31,7 +30,6 @@ use db_engine::secret::{SecretKey, looks_secret};
 pub use moves::ResourceMove;
 pub use network::{AllowedSources, Discovery, Metrics, TrafficSource};
 pub use pod_patch::PodPatch;
-pub use requested::{Maintenance, RequestedOperation};
 pub use schedule::{CronSchedule, MaintenanceWindow, local_time};
 use serde::{Deserialize, Serialize};
 pub use tls::TlsSource;
@@ -78,9 +76,6 @@ pub struct Stack {
     /// The Kubernetes object names of each pool. Parsing sets the default names, and any custom names are later read from the
     /// state.
     pub names: NameIndex,
-    /// The restart, repair or replacement, if any, that the command line requests on top of the stack file.
-    #[serde(skip)]
-    pub requested: RequestedOperation,
 }
 
 /// The names of the inputs that a stack declares.

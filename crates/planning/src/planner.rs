@@ -14,33 +14,26 @@ pub mod steps;
 pub mod phases;
 mod repairs;
 
-use std::collections::BTreeSet;
-
+use crate::planner::findings::NoteObjects;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::Observed;
-use tsinfra_model::plan::drift::state_updates;
-use tsinfra_model::plan::selection::{ObjectOwners, Selection};
+use tsinfra_model::plan::selection::{ObjectOwners, PlanSelection, Selection};
 use tsinfra_model::plan::{Plan, PlanPurpose};
-use tsinfra_model::stack::{RequestedOperation, Stack};
+use tsinfra_model::stack::Stack;
 use tsinfra_model::world::DryRunRequest;
 
 use crate::desired::{Desired, interference_warnings};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions;
 use crate::planner::facts::objects::{differences, parts};
-use crate::planner::findings::Changes;
 use crate::planner::input::PlanInput;
-use crate::planner::rules::databases::{certificates, database_identity, releases, replication};
+use crate::planner::rules::databases::{releases, replication, setting_changes};
 use crate::planner::rules::maintenance::stopped_clusters;
-use crate::planner::rules::membership::{capacity, down_members, memory, restarts, shape};
+use crate::planner::rules::membership::{capacity, down_members, failed_members, memory, restarts};
 use crate::planner::rules::objects::{
-    admission, changes, consent, copied, drift, forgotten_inputs, renamed, warnings,
+    admission, consent, forgotten_inputs, job_images, renamed, warnings,
 };
-use crate::planner::rules::storage::interrupted_destroy;
-use crate::planner::steps::databases::{repair_replicas, unblock_database};
-use crate::planner::steps::ownership::{adopt, forget, take_over};
-use crate::planner::steps::storage::{expand_storage, helper_job, label_claims, rebind};
-use crate::planner::steps::teardown::delete_objects;
+use crate::planner::steps::ownership::{adopt, take_over};
 
 /// The dry runs that [`plan`] needs: new or changed objects, and one pod of each pool that gets new pods. A destroy needs none.
 pub fn dry_run_requests(
@@ -68,76 +61,80 @@ pub fn plan(input: &PlanInput<'_>) -> Plan {
     plan_selection(input, &Selection::default())
 }
 
-/// Computes the full plan, then reduces it to the steps that `--target` and `--exclude` select.
+/// Plans the steps that `--target` and `--exclude` select. The operation only contributes steps:
+/// all operations share the safeguards, the review and the state.
 pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
+    let selection = &input.operation.selection().unwrap_or_else(|| selection.clone());
     let mut draft = PlanDraft::new(input);
-    if draft.findings.merge_refused(copied::check(input)) {
-        return draft.finish(input, state::current(input));
-    }
-    if let Some(plan) = take_over::plan(input, selection) {
-        return plan;
-    }
-    draft.findings.merge(shape::check_identity(input));
-    if input.purpose == PlanPurpose::Apply
-        && let Some(inventory) = rebind::steps(input, &mut draft, selection)
-    {
-        return draft.finish(input, inventory);
-    }
-    match input.purpose {
-        PlanPurpose::Apply if input.stack.requested.ignores_changes() => {
-            return plan_repair(input, draft);
+    phases::operation::steps(input, &mut draft, selection);
+    phases::safeguards(input, &mut draft);
+    review(input, &mut draft);
+    finish(input, draft, selection)
+}
+
+/// Runs the rules that need the complete list of steps.
+fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
+    draft.findings.merge(replication::check(input, draft));
+    if draft.converges(input) {
+        draft.findings.merge(restarts::refuse_other_changes(input, draft));
+        draft.findings.merge(restarts::note_pending(input, draft));
+        draft.findings.merge(setting_changes::report(input, draft));
+        draft.findings.merge(memory::warn(input, draft));
+        draft.findings.merge(capacity::warn(input));
+        draft.findings.merge(forgotten_inputs::warn(input, &draft.changes));
+        draft.findings.merge(releases::check(input, &draft.changes));
+        for message in interference_warnings(input.stack, input.desired, input.observed) {
+            draft.findings.note(message);
         }
-        // Nothing else can be evaluated while a database is unresponsive.
-        PlanPurpose::Apply if unblock_database::steps(input, &mut draft) => {
-            return draft.finish(input, state::current(input));
-        }
-        PlanPurpose::Apply => {
-            let (changes, found) = rules::before_steps(input);
-            draft.changes.extend(changes);
-            draft.findings.merge(found);
-            phases::apply(input, &mut draft);
-            // The following checks need each cluster's complete list of steps.
-            draft.findings.merge(restarts::refuse_other_changes(input, &draft));
-            draft.findings.merge(replication::check(input, &draft));
-            draft.findings.merge(restarts::note_pending(input, &draft));
-            draft.findings.merge(rules::databases::setting_changes::report(input, &draft));
-            draft.findings.merge(memory::warn(input, &draft));
-            draft.findings.merge(capacity::warn(input));
-            draft.findings.merge(forgotten_inputs::warn(input, &draft.changes));
-            draft.findings.merge(releases::check(input, &draft.changes));
-            for message in interference_warnings(input.stack, input.desired, input.observed) {
-                draft.findings.note(message);
-            }
-            draft.findings = renamed::consolidate(input, draft.findings);
-            draft.findings.merge(warnings::report(input, &draft.findings));
-        }
-        PlanPurpose::Destroy if phases::wipe_scratch(input, &mut draft) => {}
-        PlanPurpose::Destroy => {
-            draft.findings.merge(drift::report(input, Changes::new()).1);
-            delete_objects::destroy_stack(input, &mut draft);
-            draft
-                .findings
-                .merge(interrupted_destroy::warn_partial_retention(input, &draft.changes));
-            draft.findings.merge(certificates::warn_deleted(input, &draft.changes));
-            helper_job::delete_leftovers(input, &mut draft, &BTreeSet::new());
-            phases::back_up_first(input, &mut draft);
-        }
-        PlanPurpose::Refresh => return plan_refresh(input, draft),
-        PlanPurpose::Adopt => return adopt::adopt(input, draft, selection),
-        PlanPurpose::Forget => return forget::forget(input, draft, selection),
+        draft.findings = renamed::consolidate(input, std::mem::take(&mut draft.findings));
+        draft.findings.merge(warnings::report(input, &draft.findings));
     }
-    draft.findings.merge(rules::objects::job_images::report(&draft));
+    draft.findings.merge(job_images::report(draft));
     // Unused consents are known only after all rules have run.
-    draft.findings.merge(consent::warn_unused(input, &draft));
+    draft.findings.merge(consent::warn_unused(input, draft));
+}
+
+/// Turns a draft into the plan of the selected steps, with the state that those steps need.
+fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, selection: &Selection) -> Plan {
+    let covers_stack = draft.covers_stack;
+    let note_objects = std::mem::take(&mut draft.findings.note_objects);
+    let inventory = draft.inventory.take().unwrap_or_else(|| state::current(input));
+    let mut plan = draft.finish(input, inventory);
+    if covers_stack {
+        plan = select(input, stopped_clusters::hold_back(input, plan), selection, &note_objects);
+    }
+    plan.repairs = repairs::find(input, &plan);
+    state::record_progress(input, &mut plan);
+    if covers_stack && plan.selection.is_none() {
+        plan.is_state_outdated =
+            !plan.inventory.has_same_content(input.observed.inventory.as_ref());
+    }
+    // The address of `restart` is the whole request, so nothing is left for a later plan.
+    plan.selection = plan.selection.filter(|_| plan.requested_by.is_none());
+    failed_members::refuse_running_member(input, plan)
+}
+
+/// Reduces the plan of a whole stack to a selection.
+fn select(
+    input: &PlanInput<'_>,
+    full_plan: Plan,
+    selection: &Selection,
+    note_objects: &NoteObjects,
+) -> Plan {
     let parts = if selection.is_all() {
         ObjectOwners::new()
     } else {
         parts::parts(input.stack, input.desired, input.observed)
     };
-    let note_objects = std::mem::take(&mut draft.findings.note_objects);
-    let full_plan = stopped_clusters::hold_back(input, draft.finish(input, state::current(input)));
     let moves = regions::partial::moves(&full_plan);
+    // A replacement that leaves nothing out is a full plan.
+    let fallback = input.operation.replaced_pod().map(|_| full_plan.clone());
     let mut plan = selection.filter_plan(full_plan, &parts);
+    if let Some(full_plan) = fallback
+        && plan.selection.as_ref().is_some_and(PlanSelection::is_complete)
+    {
+        return select(input, full_plan, &Selection::default(), note_objects);
+    }
     if !selection.is_all() {
         regions::partial::restrict_impacts(input, &mut plan, &moves);
         let is_selected =
@@ -149,57 +146,6 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
     if plan.purpose == PlanPurpose::Apply {
         plan.missing = down_members::find(input, &plan, (selection, &parts));
     }
-    plan.repairs = repairs::find(input, &plan);
     plan.inventory = state::intent(input, &plan, &parts);
-    let stored = input.observed.inventory.as_ref();
-    plan.is_state_outdated = plan.selection.is_none() && !plan.inventory.has_same_content(stored);
-    // The address of `restart` is the whole request, so nothing is left for a later plan.
-    plan.selection = plan.selection.filter(|_| plan.requested_by.is_none());
     plan
-}
-
-/// Plans `tsinfra repair`, a maintenance task, or the last steps of a member replacement. The plan ignores changes to the stack,
-/// because those may be refused until the operation is complete.
-fn plan_repair(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
-    draft.findings.merge(database_identity::check(input));
-    match &input.stack.requested {
-        RequestedOperation::Repair { members, .. } => {
-            repair_replicas::steps(input, &mut draft, members)
-        }
-        RequestedOperation::Maintenance { task, .. } => {
-            phases::maintenance::plan(input, &mut draft, task)
-        }
-        RequestedOperation::Backup { request, .. } => {
-            steps::backup::commands::steps(input, &mut draft, request);
-            draft.findings.merge(rules::objects::job_images::report(&draft));
-        }
-        RequestedOperation::Expand(sizes) => expand_storage::requested(input, &mut draft, sizes),
-        _ => label_claims::steps(input, &mut draft),
-    }
-    if !matches!(
-        input.stack.requested,
-        RequestedOperation::Maintenance { .. }
-            | RequestedOperation::Backup { .. }
-            | RequestedOperation::Expand(_)
-    ) {
-        phases::clear_stalls(input, &mut draft);
-    }
-    let mut inventory = state::current(input);
-    state::note_unclean_stops(input, &mut inventory);
-    let mut plan = draft.finish(input, inventory);
-    plan.repairs = repairs::find(input, &plan);
-    state::note_temporary_settings(&plan.steps, &mut plan.inventory);
-    plan.is_state_outdated = state::note_recreated_claims(input, &mut plan.inventory);
-    state::note_deletions(&plan.steps, &mut plan.inventory);
-    plan.inventory = state::with_restores(&plan, plan.inventory.clone());
-    plan
-}
-
-/// Plans a refresh, which updates the state to match Kubernetes and reports drift, but does not correct the drift.
-fn plan_refresh(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
-    let (corrections, _) = changes::compute(input);
-    draft.findings.merge(drift::report(input, corrections).1);
-    let inventory = state::refreshed(input);
-    let inventory_updates = state_updates(&state::current(input), &inventory);
-    Plan { state_updates: inventory_updates, ..draft.finish(input, inventory) }
 }

@@ -2,7 +2,6 @@
 //!
 //! This is not in `cli`, so that tests plan exactly as the commands do.
 
-pub mod maintenance;
 pub mod member_name;
 pub mod metrics;
 pub mod names;
@@ -11,6 +10,7 @@ pub mod requested;
 mod takeover;
 
 use std::collections::{BTreeMap, BTreeSet};
+use tsinfra_model::plan::operation::Operation;
 
 use db_engine::drivers::driver;
 use db_engine::engine::{Login, Topology};
@@ -18,11 +18,9 @@ use futures_util::{StreamExt, stream};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::{DatabaseScope, DatabaseView, Observed, ReadScope};
 use tsinfra_model::plan::graph::DependencyCycle;
-use tsinfra_model::plan::selection::{
-    Address, PartialDestroyError, PlanSelection, Selection, UnknownAddress,
-};
+use tsinfra_model::plan::selection::{PartialDestroyError, Selection, UnknownAddress};
 use tsinfra_model::plan::{Connection, MembershipSnapshot, Plan, PlanBasis, PlanPurpose};
-use tsinfra_model::stack::{RequestedOperation, Stack, Target};
+use tsinfra_model::stack::{Stack, Target};
 use tsinfra_model::world::{DryRunRequest, Preview, ReadError, World};
 
 use crate::desired::naming::{Renames, renames};
@@ -33,7 +31,7 @@ use crate::planner::facts::databases::regions;
 use crate::planner::facts::objects::{field_managers, parts};
 use crate::planner::input::{PlanInput, Previewed};
 use crate::planner::model::Model;
-use crate::planner::rules::membership::{capacity, failed_members};
+use crate::planner::rules::membership::capacity;
 use crate::planner::{
     state, {self},
 };
@@ -50,7 +48,7 @@ pub struct PlanRequest<'a> {
     pub stack: &'a Stack,
     /// The SHA-256 of the stack's text, in hex.
     pub digest: &'a str,
-    pub purpose: PlanPurpose,
+    pub operation: Operation,
     /// The addresses that the user passed with `--consent` to confirm risky changes.
     pub consents: &'a [String],
 }
@@ -70,7 +68,7 @@ pub enum PlanError {
     #[error(transparent)]
     UnknownMember(#[from] MemberNameError),
     #[error(transparent)]
-    UnknownNode(#[from] maintenance::NodeNameError),
+    UnknownNode(#[from] requested::NodeNameError),
 }
 
 /// The desired and observed state of a stack.
@@ -117,8 +115,9 @@ pub async fn observe(
 pub async fn observe_for_plan(
     world: &dyn World,
     stack: &Stack,
-    purpose: PlanPurpose,
+    operation: &Operation,
 ) -> Result<StackSurvey, ReadError> {
+    let purpose = operation.purpose();
     let mut survey = observe(world, stack, |_| ()).await?;
     if purpose == PlanPurpose::Apply {
         takeover::read(world, &survey.stack, &mut survey.observed).await?;
@@ -134,11 +133,11 @@ pub async fn observe_for_plan(
     }
     let mut are_bound = false;
     if purpose == PlanPurpose::Apply {
-        more.replica_maps = replica_map_queries(&survey);
+        more.replica_maps = replica_map_queries(&survey, operation);
         more.logins = unverified_logins(&survey);
         are_bound = scope::needs_nodes(stack, observed);
-        more.nodes = are_bound || capacity::needs_node_list(stack, desired, observed);
-        more.nodes |= stack.requested.vacated_node().is_some()
+        more.nodes = are_bound || capacity::needs_node_list(stack, operation, desired, observed);
+        more.nodes |= operation.vacated_node().is_some()
             || desired::pod::keepalive::needs_nodes(stack, observed);
     }
     if more != ReadScope::default() {
@@ -154,6 +153,10 @@ pub async fn observe_for_plan(
     }
     if purpose == PlanPurpose::Apply {
         metrics::read(world, &survey.desired, &mut survey.observed).await?;
+    }
+    // Only an apply restores `spread`.
+    if *operation != Operation::Apply {
+        survey.desired.pods_to_move.clear();
     }
     Ok(survey)
 }
@@ -180,9 +183,12 @@ fn unverified_logins(survey: &StackSurvey) -> Vec<DatabaseScope> {
 }
 
 /// The reachable databases whose replica locations the planner needs, each with its topology.
-pub fn replica_map_queries(survey: &StackSurvey) -> Vec<(DatabaseScope, Topology)> {
+pub fn replica_map_queries(
+    survey: &StackSurvey,
+    operation: &Operation,
+) -> Vec<(DatabaseScope, Topology)> {
     let StackSurvey { stack, desired, observed, .. } = survey;
-    let needed = regions::clusters_needing_replica_map(stack, desired, observed);
+    let needed = regions::clusters_needing_replica_map(stack, operation, desired, observed);
     let databases = members::databases(stack).into_iter().filter(|it| needed.contains(&it.cluster));
     // A plan has no use for the locations of replicas that only the database can move.
     let databases = databases.filter(|it| driver(it.engine).info().can_move_groups);
@@ -198,32 +204,6 @@ pub async fn plan(world: &dyn World, request: &PlanRequest<'_>) -> Result<Plan, 
     plan_selection(world, request, &Selection::default()).await
 }
 
-/// Plans the replacement of the member with this pod name, including only the steps that the replacement needs. Writes nothing.
-pub async fn plan_replacement(
-    world: &dyn World,
-    request: &PlanRequest<'_>,
-    member: &str,
-) -> Result<Plan, PlanError> {
-    let StackSurvey { stack, desired, observed, .. } =
-        observe(world, request.stack, |_| ()).await?;
-    let (pod, pool) = member_name::resolve(&stack, &desired, &observed, member)?;
-    let requested = RequestedOperation::Replace(pod.clone());
-    let stack = &Stack { requested, ..request.stack.clone() };
-    let request = PlanRequest { stack, ..request.clone() };
-    let selection = Selection { targets: vec![Address::ObjectOwner(pool)], ..Selection::default() };
-    let mut plan = plan_selection(world, &request, &selection).await?;
-    // A selection that covers everything is a full plan.
-    if plan.selection.as_ref().is_some_and(PlanSelection::is_complete) {
-        plan = self::plan(world, &request).await?;
-    }
-    let Some(refusal) = failed_members::check_running(&observed, &pod, &plan) else {
-        return Ok(plan);
-    };
-    // The pool's other changes were not requested, so the refusal stands alone.
-    let (changes, steps, notes) = Default::default();
-    Ok(Plan { changes, steps, notes, selection: None, refusals: vec![refusal], ..plan })
-}
-
 /// Plans the selected part of a stack without writing anything.
 pub async fn plan_selection(
     world: &dyn World,
@@ -235,7 +215,8 @@ pub async fn plan_selection(
         observe_and_dry_run(world, request, &consents).await?;
     let StackSurvey { stack, naming, desired, observed } = survey;
     if !selection.is_all() {
-        let flags = match request.purpose {
+        let purpose = request.operation.purpose();
+        let flags = match purpose {
             PlanPurpose::Adopt | PlanPurpose::Forget => ["the address"; 2],
             PlanPurpose::Apply | PlanPurpose::Destroy | PlanPurpose::Refresh => {
                 ["--target", "--exclude"]
@@ -243,7 +224,7 @@ pub async fn plan_selection(
         };
         let parts = parts::parts(&stack, &desired, &observed);
         selection.check(&parts, flags)?;
-        if request.purpose == PlanPurpose::Destroy {
+        if purpose == PlanPurpose::Destroy {
             selection.check_destroy(&parts, &stack.names, flags[0])?;
         }
     }
@@ -265,7 +246,7 @@ pub async fn plan_selection(
         observed: &observed,
         model: &Model::new(&stack, &desired, &observed),
         previews: &previews,
-        purpose: request.purpose,
+        operation: &request.operation,
         basis: &basis,
         consents: &consents,
         moved: &selection.moved,
@@ -339,12 +320,12 @@ async fn observe_and_dry_run_once(
     request: &PlanRequest<'_>,
     consents: &BTreeSet<String>,
 ) -> Result<DryRunSurvey, ReadError> {
-    let survey = observe_for_plan(world, request.stack, request.purpose).await?;
+    let survey = observe_for_plan(world, request.stack, &request.operation).await?;
     let drafts = planner::dry_run_requests(
         &survey.stack,
         &survey.desired,
         &survey.observed,
-        request.purpose,
+        request.operation.purpose(),
     );
     let dry_runs = drafts.into_iter().map(|draft| {
         let consented = consents.contains(&draft.object.to_string());

@@ -1,5 +1,8 @@
 //! `tsinfra apply`: applies a stack file or a saved plan.
 
+use crate::cli::planning;
+use crate::plan::operation::Operation;
+use crate::reconcile::{ReconcileEnd, ReconcileRequest};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -18,7 +21,7 @@ use crate::cli::terminal::Terminal;
 use crate::cli::{planning, worlds};
 use crate::plan::policy::{Policy, StepKind};
 use crate::plan::{Plan, PlanPurpose};
-use crate::reconcile::{ReconcileOperation, RunLimits, SavedApplyError, journal};
+use crate::reconcile::{RunLimits, SavedApplyError, journal};
 use crate::render;
 use crate::stack::{MaintenanceWindow, Repair};
 use crate::world::World;
@@ -159,19 +162,24 @@ fn apply_stack(
     terminal: Terminal<'_>,
 ) -> Result<Exit, CommandError> {
     terminal.require_approval_for_json()?;
-    let purpose = if options.refresh_only { PlanPurpose::Refresh } else { PlanPurpose::Apply };
-    let operation = ReconcileOperation::Converge(&options.selection.to_selection());
+    let operation = if options.refresh_only { Operation::Refresh } else { Operation::Apply };
+    let request = planning::request(source, operation, &options.consent.addresses);
+    let request = ReconcileRequest { selection: options.selection.to_selection(), ..request };
     let print_summary = async |world: &dyn World, plan: &Plan| {
-        if !plan.steps.is_empty() && !options.json && purpose == PlanPurpose::Apply {
+        if !plan.steps.is_empty() && !options.json && !options.refresh_only {
             let stack = source.stack.with_original_names(&plan.names);
             // The apply has succeeded, so a failed read only omits the assigned ports.
             let observed = world.observe(&render::clients::scope(&stack)).await.unwrap_or_default();
             terminal.screen.print(&render::clients::summary(&stack, &observed, &source.invocation));
         }
     };
-    let consents = &options.consent.addresses;
-    let (plan, exit) =
-        terminal.reconcile_then(source, purpose, consents, operation, print_summary)?;
+    let (plan, exit) = terminal.reconcile_with(source, async |reconciler| {
+        let (plan, end) = reconciler.run(&request).await?;
+        if end == ReconcileEnd::Complete {
+            print_summary(reconciler.world, &plan).await;
+        }
+        Ok((plan, end))
+    })?;
     Ok(if exit == Exit::Success && plan.steps.is_empty() { idle_exit_code(&plan) } else { exit })
 }
 

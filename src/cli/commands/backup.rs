@@ -1,5 +1,6 @@
 //! `tsinfra backup`, `backups` and `drill`.
 
+use crate::plan::operation::Operation;
 use std::cell::RefCell;
 
 use clap::Args;
@@ -16,7 +17,7 @@ use crate::language::is_dns_label;
 use crate::plan::PlanPurpose;
 use crate::plan::selection::Selection;
 use crate::reconcile::drill::{DrillError, DrillRequest};
-use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileOperation, Reconciler};
+use crate::reconcile::{ReconcileEnd, ReconcileEvent, Reconciler};
 use crate::stack::nearest::nearest;
 use crate::stack::{BackupRequest, BackupSpec, Stack};
 use crate::survey::{
@@ -142,8 +143,8 @@ pub(crate) fn backup(
     } else {
         "backup STACK".to_owned()
     };
-    let operation = ReconcileOperation::Backup(&BackupRequest::Create(names), &command);
-    Ok(terminal.reconcile(&source, PlanPurpose::Apply, &[], operation)?.1)
+    let operation = Operation::Backup { command, request: BackupRequest::Create(names) };
+    Ok(terminal.reconcile(&source, &planning::request(&source, operation, &[]))?.1)
 }
 
 pub(crate) fn list(
@@ -157,9 +158,8 @@ pub(crate) fn list(
     let (request, causes) = (BackupRequest::List(names.clone()), RefCell::new(Vec::new()));
     let request = planning::request(
         &source,
-        PlanPurpose::Apply,
+        Operation::Backup { command: "backups STACK".to_owned(), request },
         &[],
-        ReconcileOperation::Backup(&request, "backups STACK"),
     );
     let on_event = |event: ReconcileEvent<'_>| causes.borrow_mut().extend(event.problems());
     let run = RunOptions {
@@ -222,16 +222,8 @@ pub(crate) fn drill(
             "add the NAME of a `[backup.NAME]` after the stack file",
         ));
     }
-    let (world, all) = (
-        worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?,
-        Selection::default(),
-    );
-    let original = planning::request(
-        &source,
-        PlanPurpose::Apply,
-        &options.consent.addresses,
-        ReconcileOperation::Converge(&all),
-    );
+    let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?;
+    let original = planning::request(&source, Operation::Apply, &options.consent.addresses);
     for backup in backups {
         let announce = |part: &str| {
             if json {

@@ -1,5 +1,6 @@
 //! `tsinfra destroy`: deletes the objects that a stack manages.
 
+use crate::plan::operation::Operation;
 use clap::Args;
 
 use crate::cli::exit::{CommandError, Exit};
@@ -9,7 +10,6 @@ use crate::cli::options::{
 use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
 use crate::plan::PlanPurpose;
-use crate::reconcile::ReconcileOperation;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -55,12 +55,12 @@ pub(crate) fn run(
 ) -> Result<Exit, CommandError> {
     let DestroyOptions { auto_approve, json, lock, .. } = *options;
     let (file, consents) = (&options.stack.stack, &options.consent.addresses);
-    let operation = ReconcileOperation::Converge(&options.selection.to_selection());
-    Terminal::new(&RunOptions { auto_approve, json, lock }, screen).reconcile_file(
+
+    Terminal::new(&RunOptions { auto_approve, json, lock }, screen).reconcile_selection(
         file,
         target,
-        PlanPurpose::Destroy,
+        Operation::Destroy,
         consents,
-        operation,
+        options.selection.to_selection(),
     )
 }

@@ -1,5 +1,6 @@
 //! `tsinfra eject`: writes plain manifests, and releases every object of a stack.
 
+use crate::plan::operation::Operation;
 use std::cell::Cell;
 use std::fs;
 use std::io::Read as _;
@@ -16,7 +17,7 @@ use crate::cli::terminal::Terminal;
 use crate::cli::{planning, worlds};
 use crate::plan::invocation::quoted;
 use crate::plan::{Plan, PlanPurpose};
-use crate::reconcile::{ReconcileOperation, Reconciler};
+use crate::reconcile::Reconciler;
 use crate::wording::count;
 use crate::{render, survey};
 
@@ -65,10 +66,10 @@ pub(crate) fn run(
     let command =
         options.out.as_ref().map(|it| format!(" --out {}", quoted(&it.to_string_lossy())));
     let command = format!("eject STACK{}", command.unwrap_or_default());
-    let request =
-        planning::request(&source, PlanPurpose::Forget, &[], ReconcileOperation::Eject(&command));
+    let request = planning::request(&source, Operation::Eject { command }, &[]);
     terminal.drive(&world, async |reconciler| {
-        let survey = survey::observe_for_plan(&world, &source.stack, PlanPurpose::Forget).await?;
+        let survey =
+            survey::observe_for_plan(&world, &source.stack, &request.planning.operation).await?;
         let manifests = render::manifests::plain(&survey);
         let unwritten = Cell::new(None);
         // The file is written before anything is released, so a failure leaves the stack managed.

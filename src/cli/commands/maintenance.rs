@@ -1,5 +1,9 @@
 //! `tsinfra stop`, `start` and `vacate`: planned maintenance of clusters and Kubernetes nodes.
 
+use crate::plan::Plan;
+use crate::stack::Stack;
+use crate::survey::requested;
+use crate::world::World;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -10,7 +14,6 @@ use crate::cli::options::{ConsentOptions, RunOptions, StackArgument, TargetOptio
 use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
 use crate::plan::PlanPurpose;
-use crate::reconcile::ReconcileOperation;
 
 pub(crate) const STOP_EXAMPLES: &str = "\
 Examples:
@@ -92,13 +95,14 @@ pub(crate) fn stop(
     screen: &Screen,
 ) -> Result<Exit, CommandError> {
     let StartOptions { stack, address, run } = &options.shared;
-    let operation = ReconcileOperation::Stop(address.as_deref());
-    reconcile(
-        Terminal::new(run, screen),
-        (&stack.stack, target),
+    let resolve = async |_: &dyn World, stack: &Stack| requested::stop(stack, address.as_deref());
+    let (plan, exit) = Terminal::new(run, screen).reconcile_resolved(
+        &stack.stack,
+        target,
         &options.consent.addresses,
-        operation,
-    )
+        resolve,
+    )?;
+    Ok(exit_code(&plan, exit))
 }
 
 pub(crate) fn start(
@@ -107,8 +111,10 @@ pub(crate) fn start(
     screen: &Screen,
 ) -> Result<Exit, CommandError> {
     let StartOptions { stack, address, run } = options;
-    let operation = ReconcileOperation::Start(address.as_deref());
-    reconcile(Terminal::new(run, screen), (&stack.stack, target), &[], operation)
+    let resolve = async |_: &dyn World, stack: &Stack| requested::start(stack, address.as_deref());
+    let (plan, exit) =
+        Terminal::new(run, screen).reconcile_resolved(&stack.stack, target, &[], resolve)?;
+    Ok(exit_code(&plan, exit))
 }
 
 pub(crate) fn vacate(
@@ -117,23 +123,18 @@ pub(crate) fn vacate(
     screen: &Screen,
 ) -> Result<Exit, CommandError> {
     let VacateOptions { stack, node, consent, run } = options;
-    reconcile(
-        Terminal::new(run, screen),
-        (stack, target),
+    let resolve =
+        async |world: &dyn World, stack: &Stack| requested::vacate(world, stack, node).await;
+    let (plan, exit) = Terminal::new(run, screen).reconcile_resolved(
+        stack,
+        target,
         &consent.addresses,
-        ReconcileOperation::Vacate(node),
-    )
+        resolve,
+    )?;
+    Ok(exit_code(&plan, exit))
 }
 
-/// Shows each plan of an operation and applies it after approval. Members that stay down make the command fail.
-fn reconcile(
-    terminal: Terminal<'_>,
-    (file, target): (&Path, &TargetOptions),
-    consents: &[String],
-    operation: ReconcileOperation<'_>,
-) -> Result<Exit, CommandError> {
-    terminal.require_approval_for_json()?;
-    let source = source::stack(file, target)?;
-    let (plan, exit) = terminal.reconcile(&source, PlanPurpose::Apply, consents, operation)?;
-    Ok(if exit == Exit::Success && !plan.missing.is_empty() { Exit::TimedOut } else { exit })
+/// Members that stay down make the command fail.
+fn exit_code(plan: &Plan, exit: Exit) -> Exit {
+    if exit == Exit::Success && !plan.missing.is_empty() { Exit::TimedOut } else { exit }
 }

@@ -10,7 +10,6 @@ use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
 use crate::plan::PlanPurpose;
 use crate::plan::selection::{Address, Selection};
-use crate::reconcile::ReconcileOperation;
 
 pub(crate) const ADOPT_EXAMPLES: &str = "\
 Examples:
@@ -94,6 +93,6 @@ fn relabel(
     screen: &Screen,
 ) -> Result<Exit, CommandError> {
     let selection = Selection { targets: addresses.to_vec(), ..Selection::default() };
-    let operation = ReconcileOperation::Converge(&selection);
-    Terminal::new(options, screen).reconcile_file(file, target, purpose, &[], operation)
+
+    Terminal::new(options, screen).reconcile_selection(file, target, purpose.into(), &[], selection)
 }

@@ -1,5 +1,8 @@
 //! `tsinfra repair`: restores rows that a replica is missing after an unclean stop.
 
+use crate::stack::Stack;
+use crate::survey::requested;
+use crate::world::World;
 use clap::Args;
 
 use crate::cli::exit::{CommandError, Exit};
@@ -7,7 +10,6 @@ use crate::cli::options::{RunOptions, StackArgument, TargetOptions};
 use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
 use crate::plan::PlanPurpose;
-use crate::reconcile::ReconcileOperation;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -42,13 +44,10 @@ pub(crate) fn run(
     target: &TargetOptions,
     screen: &Screen,
 ) -> Result<Exit, CommandError> {
-    let (file, operation) =
-        (&options.stack.stack, ReconcileOperation::Repair(options.member.as_deref()));
-    Terminal::new(&options.run, screen).reconcile_file(
-        file,
-        target,
-        PlanPurpose::Apply,
-        &[],
-        operation,
-    )
+    let resolve = async |world: &dyn World, stack: &Stack| {
+        requested::repair(world, stack, options.member.as_deref()).await
+    };
+    Ok(Terminal::new(&options.run, screen)
+        .reconcile_resolved(&options.stack.stack, target, &[], resolve)?
+        .1)
 }

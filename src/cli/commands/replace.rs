@@ -1,5 +1,8 @@
 //! `tsinfra replace`: replaces a member whose node or disk has permanently failed.
 
+use crate::stack::Stack;
+use crate::survey::requested;
+use crate::world::World;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -9,7 +12,6 @@ use crate::cli::options::{ConsentOptions, RunOptions, TargetOptions};
 use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
 use crate::plan::PlanPurpose;
-use crate::reconcile::ReconcileOperation;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -57,6 +59,7 @@ pub(crate) fn run(
     screen: &Screen,
 ) -> Result<Exit, CommandError> {
     let ReplaceOptions { stack, member, consent, run } = options;
-    let (purpose, operation) = (PlanPurpose::Apply, ReconcileOperation::Replace(member));
-    Terminal::new(run, screen).reconcile_file(stack, target, purpose, &consent.addresses, operation)
+    let resolve =
+        async |world: &dyn World, stack: &Stack| requested::replace(world, stack, member).await;
+    Ok(Terminal::new(run, screen).reconcile_resolved(stack, target, &consent.addresses, resolve)?.1)
 }

@@ -1,5 +1,7 @@
 //! `tsinfra restore`: restores one database, or a time range of it, beside the live data.
 
+use crate::cli::planning;
+use crate::plan::operation::Operation;
 use clap::Args;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -14,7 +16,6 @@ use crate::cli::select_cluster;
 use crate::cli::terminal::Terminal;
 use crate::plan::PlanPurpose;
 use crate::plan::invocation::quoted;
-use crate::reconcile::ReconcileOperation;
 use crate::stack::{BackupRequest, BackupSpec, DatabaseRestore, Stack};
 use crate::wording::summarize_names;
 
@@ -127,8 +128,10 @@ pub(crate) fn run(
         source: Box::new(backup.source(&source.stack.name, id)),
         part,
     };
-    let operation = ReconcileOperation::Backup(&request, &command);
-    Ok(terminal.reconcile(&source, PlanPurpose::Apply, &options.consent.addresses, operation)?.1)
+    let operation = Operation::Backup { command, request };
+    Ok(terminal
+        .reconcile(&source, &planning::request(&source, operation, &options.consent.addresses))?
+        .1)
 }
 
 fn find_backup<'a>(

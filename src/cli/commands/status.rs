@@ -1,5 +1,6 @@
 //! `tsinfra status`: shows the status of each member.
 
+use crate::plan::operation::Operation;
 use clap::Args;
 
 use crate::advice::tolerance::deployment::Deployment;
@@ -74,7 +75,7 @@ pub(crate) fn run(
         scope.gets.extend(advice::unattended::keys(stack));
     };
     let request =
-        PlanRequest { stack, digest: &source.digest, purpose: PlanPurpose::Apply, consents: &[] };
+        PlanRequest { stack, digest: &source.digest, operation: Operation::Apply, consents: &[] };
     let observe = async {
         let mut survey = survey::observe(&world, stack, extend_scope).await?;
         survey::metrics::read(&world, &survey.desired, &mut survey.observed).await?;
@@ -86,10 +87,14 @@ pub(crate) fn run(
     let runtime = planning::runtime()?;
     let (survey, plan) = runtime.block_on(report_delays(&world, observe, Screen::stderr_line))?;
     let mut next = advice::next(&survey, plan.as_ref(), &source.invocation, &world.timestamp());
+    let plan_replacement = async |member: &str| {
+        let operation = survey::requested::replace(&world, stack, member).await?;
+        survey::plan(&world, &PlanRequest { operation, ..request.clone() }).await
+    };
     // Do not suggest a command that would be refused.
     if let (Some(advice), Some(plan)) = (next.as_mut(), &plan)
         && let Some(member) = advice.replaced_member(plan, &source.invocation)
-        && let Ok(replacement) = runtime.block_on(survey::plan_replacement(&world, &request, &member))
+        && let Ok(replacement) = runtime.block_on(plan_replacement(&member))
         // A missing volume is no obstacle: it can be added while the member is down.
         && let Some(refusal) = replacement.refusals.iter().find(|it| it.rule != Rule::Volumes)
     {

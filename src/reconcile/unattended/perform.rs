@@ -1,5 +1,7 @@
 //! Runs one task of an unattended run, and keeps a repair that has no effect from repeating.
 
+use crate::plan::operation::Operation;
+use crate::survey::{PlanRequest, requested};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -13,9 +15,7 @@ use crate::plan::invocation::Invocation;
 use crate::plan::selection::Selection;
 use crate::plan::step::StepId;
 use crate::reconcile::drill::DrillRequest;
-use crate::reconcile::{
-    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
-};
+use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use crate::stack::{BackupRequest, Repair};
 
 /// How often the same repair runs before it stops, and how often a scheduled backup or drill is tried.
@@ -30,17 +30,18 @@ impl UnattendedRun<'_> {
         task: &Task,
         notes: &mut RunNotes,
     ) -> Result<bool, Skip> {
-        let (world, repair, all) = (self.reconciler.world, task.repair, Selection::default());
+        let (world, repair, stack) = (self.reconciler.world, task.repair, &installation.stack);
         let name = if let Work::Scheduled(name) = &task.work { name.as_str() } else { "" };
-        let (create, command) =
-            (BackupRequest::Create(vec![name.to_owned()]), format!("backup STACK {name}"));
         let operation = match &task.work {
-            Work::Converge(selection) => ReconcileOperation::Converge(selection),
-            Work::Restart(member) => ReconcileOperation::Restart(Some(member)),
-            Work::Replace(member) => ReconcileOperation::Replace(member),
-            Work::Expand(sizes) => ReconcileOperation::Expand(sizes),
-            Work::Scheduled(_) if repair == Repair::Drill => ReconcileOperation::Converge(&all),
-            Work::Scheduled(_) => ReconcileOperation::Backup(&create, &command),
+            Work::Converge(_) => Operation::Apply,
+            Work::Restart(member) => requested::restart(world, stack, Some(member)).await?,
+            Work::Replace(member) => requested::replace(world, stack, member).await?,
+            Work::Expand(sizes) => Operation::Expand(sizes.clone()),
+            Work::Scheduled(_) if repair == Repair::Drill => Operation::Apply,
+            Work::Scheduled(_) => Operation::Backup {
+                command: format!("backup STACK {name}"),
+                request: BackupRequest::Create(vec![name.to_owned()]),
+            },
             Work::Blocked(why) => {
                 notes
                     .findings
@@ -48,9 +49,13 @@ impl UnattendedRun<'_> {
                 return Ok(false);
             }
         };
+        let planning = PlanRequest { operation, ..installation.planning() };
+        let selection = match &task.work {
+            Work::Converge(selection) => selection.clone(),
+            _ => Selection::default(),
+        };
         let (invocation, sources) = (&Invocation::default(), &BTreeMap::new());
-        let request =
-            ReconcileRequest { planning: installation.planning(), operation, invocation, sources };
+        let request = ReconcileRequest { planning, selection, invocation, sources };
         let (policy, window) = (Some(situation.policy(&[repair])), situation.window(repair));
         let limits = &RunLimits { policy, window, repair: Some(repair), is_part: false };
         let (mut key, mut first_step) = (Control::schedule_key(repair, name), String::new());

@@ -1,5 +1,6 @@
 //! Everything that an unattended run knows at one moment.
 
+use crate::plan::operation::Operation;
 use std::collections::BTreeSet;
 
 use super::members;
@@ -35,7 +36,7 @@ impl Installation {
         PlanRequest {
             stack: &self.stack,
             digest: &self.digest,
-            purpose: PlanPurpose::Apply,
+            operation: Operation::Apply,
             consents: &[],
         }
     }

@@ -127,7 +127,12 @@ fn corrupt_inventory_prevents_planning() {
         let patch = json!({ "data": { "inventory.json": damaged } });
         sandbox.modify_cluster(|cluster| cluster.edit_as("me", &key, &patch)).unwrap();
         for purpose in [PlanPurpose::Apply, PlanPurpose::Destroy] {
-            let request = PlanRequest { stack: &stack, digest: "d", purpose, consents: &[] };
+            let request = PlanRequest {
+                stack: &stack,
+                digest: "d",
+                operation: purpose.into(),
+                consents: &[],
+            };
             let end = runtime.block_on(survey::plan(&sandbox, &request));
             let Err(PlanError::Read(error)) = end else { panic!("planned from {damaged:?}") };
             assert!(error.to_string().contains("ConfigMap/quickstart/"), "{error}");

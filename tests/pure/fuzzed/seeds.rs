@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+use tsinfra::plan::operation::Operation;
 
 use db_engine::kaiwudb::dialect::kwdb::CALLS;
 use db_engine::kaiwudb::rpc;
@@ -48,12 +49,12 @@ fn live() -> Artifacts {
     settings.insert("dn_metric_level".to_owned(), "OFF".to_owned());
     let plan = |stack| {
         let request =
-            PlanRequest { stack, digest: "d", purpose: PlanPurpose::Apply, consents: &[] };
+            PlanRequest { stack, digest: "d", operation: Operation::Apply, consents: &[] };
         runtime.block_on(survey::plan(&sandbox, &request)).unwrap()
     };
     let observe = || {
         runtime
-            .block_on(survey::observe_for_plan(&sandbox, &stack, PlanPurpose::Apply))
+            .block_on(survey::observe_for_plan(&sandbox, &stack, &Operation::Apply))
             .unwrap()
             .observed
     };

@@ -103,7 +103,7 @@ fn dry_runs_one_pod_per_changed_pool() {
         &PlanRequest {
             stack: &stack(STACK),
             digest: "",
-            purpose: PlanPurpose::Destroy,
+            operation: Operation::Destroy,
             consents: &[],
         },
     ))

@@ -13,11 +13,9 @@ use tsinfra::lock::StackLock;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::Action;
 use tsinfra::reconcile::drill::DrillRequest;
-use tsinfra::reconcile::{
-    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
-};
+use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use tsinfra::sandbox::{Load, SimCluster};
-use tsinfra::stack::{BackupRequest, RequestedOperation};
+use tsinfra::stack::BackupRequest;
 
 use super::*;
 
@@ -42,9 +40,8 @@ fn running(stack: &Stack) -> Sandbox {
     world
 }
 
-fn requested(stack: &Stack, request: BackupRequest) -> Stack {
-    let requested = RequestedOperation::Backup { command: "backup STACK".to_owned(), request };
-    Stack { requested, ..stack.clone() }
+fn requested(stack: &Stack, request: BackupRequest) -> Task {
+    Task::new(stack, Ok(Operation::Backup { command: "backup STACK".to_owned(), request }))
 }
 
 fn backup_plan(world: &Sandbox, stack: &Stack) -> Plan {
@@ -109,8 +106,8 @@ fn drill(world: &Sandbox, stack: &Stack, with_plan: bool) -> (ReconcileEnd, Vec<
         on_event: &on_event,
     };
     let original = ReconcileRequest {
-        planning: PlanRequest { stack, digest: "", purpose: PlanPurpose::Apply, consents: &[] },
-        operation: ReconcileOperation::Converge(&all),
+        planning: PlanRequest { stack, digest: "", operation: Operation::Apply, consents: &[] },
+        selection: all,
         invocation: &Default::default(),
         sources: &BTreeMap::new(),
     };

@@ -301,7 +301,7 @@ fn plan_case(case: &Case, snapshots: &mut SnapshotCache) -> Plan {
     let request = PlanRequest {
         stack: &wanted,
         digest: "of-a-test",
-        purpose: case.purpose,
+        operation: case.purpose.into(),
         consents: &consents,
     };
     block_on(survey::plan_selection(

@@ -51,7 +51,7 @@ fn replaced(mut cluster: SimCluster, key: &ObjectKey, uid: &str) -> SimCluster {
 
 fn try_plan(changing: &ChangingWorld<'_>, stack: &Stack) -> Result<Plan, PlanError> {
     let request =
-        PlanRequest { stack, digest: "of-a-test", purpose: PlanPurpose::Apply, consents: &[] };
+        PlanRequest { stack, digest: "of-a-test", operation: Operation::Apply, consents: &[] };
     block_on(survey::plan(changing, &request))
 }
 

@@ -73,7 +73,7 @@ impl User {
         let request = PlanRequest {
             stack: &stack(&self.text),
             digest: "",
-            purpose: self.purpose,
+            operation: self.purpose.into(),
             consents: &self.consents,
         };
         block_on(survey::plan_selection(&self.world, &request, &self.selection)).unwrap()

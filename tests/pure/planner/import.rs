@@ -5,7 +5,6 @@ mod refusals;
 use proptest::prelude::*;
 use tsinfra::import::Imported;
 use tsinfra::plan::step::Action;
-use tsinfra::survey::requested;
 
 use super::injected_faults::within;
 use super::missing_volumes::changed;
@@ -113,15 +112,7 @@ fn imported_clusters_live_an_ordinary_life() {
             "{name}"
         );
 
-        let (restarting, selection) =
-            block_on(requested::restart(&world, &declared, None)).unwrap();
-        let request = PlanRequest {
-            stack: &restarting,
-            digest: "of-a-test",
-            purpose: PlanPurpose::Apply,
-            consents: &[],
-        };
-        let restart = block_on(survey::plan_selection(&world, &request, &selection)).unwrap();
+        let restart = plan(&world, &Task::restart(&world, &declared, None));
         let deletions = restart.steps.values().filter_map(|step| match &step.action {
             Action::Delete { shutdown, .. } => {
                 Some(shutdown.as_ref().map(|it| (it.grace_seconds, it.container.is_some())))

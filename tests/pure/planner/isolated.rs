@@ -64,7 +64,7 @@ fn plan_with(
     consents: &[&str],
     change: impl FnOnce(&mut Observed),
 ) -> Plan {
-    let survey = block_on(survey::observe_for_plan(world, stack, purpose)).unwrap();
+    let survey = block_on(survey::observe_for_plan(world, stack, &purpose.into())).unwrap();
     let StackSurvey { stack, naming, desired, mut observed } = survey;
     change(&mut observed);
     planner::plan(&PlanInput {
@@ -75,7 +75,7 @@ fn plan_with(
         observed: &observed,
         model: &Model::new(&stack, &desired, &observed),
         previews: &BTreeMap::new(),
-        purpose,
+        operation: &purpose.into(),
         basis: &PlanBasis::default(),
         consents: &consents.iter().map(|consent| (*consent).to_owned()).collect(),
     })
@@ -152,7 +152,7 @@ fn rules(plan: &Plan) -> Vec<(&str, &str)> {
 fn ownership_requires_labels_or_inventory_uid() {
     let (world, stack) = applied();
     let observed =
-        block_on(survey::observe_for_plan(&world, &stack, PlanPurpose::Apply)).unwrap().observed;
+        block_on(survey::observe_for_plan(&world, &stack, &Operation::Apply)).unwrap().observed;
     let is_ours =
         |key: &ObjectKey, one: Value| ownership::is_managed(&stack, &observed, key, &live(one));
     let labels = |stack: &str, of: &str| {
@@ -211,7 +211,7 @@ fn terminating_namespace_is_refused() {
 fn terminating_object_gets_no_dry_run() {
     let (world, _) = applied();
     let larger = stack(&STACK.replacen("memory = \"8Gi\"", "memory = \"10Gi\"", 1));
-    let survey = block_on(survey::observe_for_plan(&world, &larger, PlanPurpose::Apply)).unwrap();
+    let survey = block_on(survey::observe_for_plan(&world, &larger, &Operation::Apply)).unwrap();
     let StackSurvey { desired, mut observed, .. } = survey;
     let drafts = |observed: &Observed| {
         planner::dry_run_requests(&larger, &desired, observed, PlanPurpose::Apply)

@@ -126,7 +126,7 @@ fn targeted_pool_includes_seed_pool() {
     let request = PlanRequest {
         stack: &five,
         digest: "of-a-test",
-        purpose: PlanPurpose::Apply,
+        operation: Operation::Apply,
         consents: &[],
     };
     let targets = vec!["cluster.power.pool.query".parse().unwrap()];

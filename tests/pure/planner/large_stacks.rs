@@ -7,6 +7,7 @@ mod stacks;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use tsinfra::plan::operation::Operation;
 
 use serde_json::Value;
 use tsinfra::apply::event::StepEventKind;
@@ -210,7 +211,7 @@ fn shared_tier_orders_pools_and_volumes() {
 fn partial_plan_waits_for_tier_only_if_pool_starts() {
     let (world, stack) = sandbox_with_nodes(&local::shared_tier(20));
     let request =
-        PlanRequest { stack: &stack, digest: "", purpose: PlanPurpose::Apply, consents: &[] };
+        PlanRequest { stack: &stack, digest: "", operation: Operation::Apply, consents: &[] };
     for (target, waits) in [("cluster.c3", true), ("storage.disk", false)] {
         let targets = vec![target.parse().expect("an address")];
         let selection = Selection { targets, ..Selection::default() };

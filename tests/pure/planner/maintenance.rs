@@ -5,7 +5,6 @@ mod vacate;
 
 use db_engine::placement::replica_map::Load;
 use tsinfra::plan::rule::Rule;
-use tsinfra::survey::maintenance;
 
 use super::injected_faults::within;
 use super::*;
@@ -52,7 +51,7 @@ fn assert_refused(plan: &Plan, rule: Rule, words: &str) {
 
 /// Plans and applies a task until nothing remains, as its command does. Returns the empty plan.
 #[track_caller]
-fn finish(world: &dyn World, task: &Stack, consents: &[String]) -> Plan {
+fn finish(world: &dyn World, task: &Task, consents: &[String]) -> Plan {
     for _ in 0..6 {
         let plan = plan_for(world, task, PlanPurpose::Apply, consents);
         if plan.is_empty() {
@@ -65,9 +64,9 @@ fn finish(world: &dyn World, task: &Stack, consents: &[String]) -> Plan {
 }
 
 /// Calls `check` with a monitored copy of `base` for each step event at which the first plan of `task` can be interrupted.
-fn interrupt_everywhere(base: &Sandbox, task: &Stack, check: impl Fn(&MonitoredWorld)) {
+fn interrupt_everywhere(base: &Sandbox, task: &Task, check: impl Fn(&MonitoredWorld)) {
     for last in 1.. {
-        let world = MonitoredWorld::new(Sandbox::from_snapshot(base.snapshot()), task);
+        let world = MonitoredWorld::new(Sandbox::from_snapshot(base.snapshot()), &task.stack);
         let (first, mut events) = (plan(&world, task), 0);
         let outcome = run_until(&world, &first, |event| {
             events +=

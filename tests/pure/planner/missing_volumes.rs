@@ -150,7 +150,7 @@ fn excluded_claim_keeps_its_sibling() {
     let request = PlanRequest {
         stack: &stack,
         digest: "of-a-test",
-        purpose: PlanPurpose::Destroy,
+        operation: Operation::Destroy,
         consents: &[],
     };
     let plan = block_on(survey::plan_selection(&world, &request, &selection)).unwrap();
@@ -386,7 +386,7 @@ fn member_with_lost_csi_volumes_is_removed_manually() {
     assert_eq!(rules(&refused), ["kept-claims"], "{:#?}", refused.refusals);
     let help = &refused.refusals[0].help;
     assert!(!help.contains("tsinfra replace") && help.contains("manually"), "{help}");
-    let seen = block_on(survey::observe_for_plan(&world, &stack(CLOUD), PlanPurpose::Apply))
+    let seen = block_on(survey::observe_for_plan(&world, &stack(CLOUD), &Operation::Apply))
         .unwrap()
         .observed;
     let Some(DatabaseView::Available(topology)) = seen.databases.get("history") else { panic!() };
@@ -456,7 +456,7 @@ fn spare_pool_enables_replacement() {
     };
     let (spare_stack, digest) = (&with_spare_pool, "of-a-test");
     let request =
-        PlanRequest { stack: spare_stack, digest, purpose: PlanPurpose::Apply, consents: &[] };
+        PlanRequest { stack: spare_stack, digest, operation: Operation::Apply, consents: &[] };
     let spare_plan = block_on(survey::plan_selection(&world, &request, &selection)).unwrap();
     assert_eq!(spare_plan.refusals, vec![]);
     assert!(run(&world, &spare_plan).is_complete(&spare_plan));

@@ -37,7 +37,7 @@ fn module_instances_are_planned_independently() {
     let request = PlanRequest {
         stack: &upgraded,
         digest: "of-a-test",
-        purpose: PlanPurpose::Apply,
+        operation: Operation::Apply,
         consents: &[],
     };
     let partial_plan = block_on(survey::plan_selection(&world, &request, &selection)).unwrap();

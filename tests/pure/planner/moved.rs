@@ -253,7 +253,7 @@ fn plan_lists_moves_and_uses_new_addresses() {
         let request = PlanRequest {
             stack: &scaled,
             digest: "of-a-test",
-            purpose: PlanPurpose::Apply,
+            operation: Operation::Apply,
             consents: &[],
         };
         block_on(survey::plan_selection(&world, &request, &selection))
@@ -361,7 +361,7 @@ fn partial_plan_keeps_excluded_renames() {
     let request = PlanRequest {
         stack: &renamed,
         digest: "of-a-test",
-        purpose: PlanPurpose::Apply,
+        operation: Operation::Apply,
         consents: &[],
     };
     let partial_plan = block_on(survey::plan_selection(&world, &request, &selection)).unwrap();

@@ -24,7 +24,8 @@ fn try_plan_ownership(
 ) -> Result<Plan, PlanError> {
     let targets: Vec<Address> = addresses.iter().map(|text| text.parse().unwrap()).collect();
     let selection = Selection { targets, ..Selection::default() };
-    let request = PlanRequest { stack, digest: "of-a-test", purpose, consents: &[] };
+    let request =
+        PlanRequest { stack, digest: "of-a-test", operation: purpose.into(), consents: &[] };
     block_on(survey::plan_selection(world, &request, &selection))
 }
 

@@ -6,9 +6,7 @@ use std::collections::BTreeSet;
 use db_engine::placement::replica_map::Load;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::{GroupSelector, Step};
-use tsinfra::reconcile::{
-    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
-};
+use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 
 use super::*;
 
@@ -62,7 +60,7 @@ fn follow_up_plan_balances_with_other_regions() {
     let request = PlanRequest {
         stack: &sized(6, "migrate"),
         digest: "",
-        purpose: PlanPurpose::Apply,
+        operation: Operation::Apply,
         consents: &[],
     };
     let second =
@@ -104,10 +102,10 @@ fn no_region_moves_in_two_plans_of_one_apply() {
         planning: PlanRequest {
             stack: &smaller,
             digest: "",
-            purpose: PlanPurpose::Apply,
+            operation: Operation::Apply,
             consents: &[],
         },
-        operation: ReconcileOperation::Converge(&Selection::default()),
+        selection: Selection::default(),
         invocation: &Default::default(),
         sources: &BTreeMap::new(),
     };

@@ -9,12 +9,10 @@ use tsinfra::lock::LEASE_DURATION;
 use tsinfra::observed::{LiveObject, ObjectVersion, replication};
 use tsinfra::plan::rule::Rule;
 use tsinfra::plan::step::Action;
-use tsinfra::reconcile::replan::ApplyScope;
-use tsinfra::survey::requested;
 use tsinfra::world::{StepOutput, WriteError};
 
 use super::injected_faults::within;
-use super::resumed::{apply_approved, apply_approved_with, kill_at};
+use super::resumed::{apply_approved, kill_at};
 use super::*;
 
 const THREE: &str = include_str!("cases/raise-nodes/before.toml");
@@ -56,8 +54,8 @@ fn kill(world: &Sandbox, pod: &str, seconds: u64) {
     rest(world, seconds + 60);
 }
 
-fn restart(world: &Sandbox, text: &str) -> Stack {
-    block_on(requested::restart(world, &stack(text), Some("cluster.history.pool.data"))).unwrap().0
+fn restart(world: &Sandbox, text: &str) -> Task {
+    Task::restart(world, &stack(text), Some("cluster.history.pool.data"))
 }
 
 fn wal_mode(world: &Sandbox, set: &str) -> Option<String> {
@@ -188,18 +186,13 @@ fn replacement_clears_stall_without_other_changes() {
         cluster.delete(&within(Kind::Pod, "history-data-3"));
     });
     rest(&world, 120);
-    let request = PlanRequest {
-        stack: &four,
-        digest: "of-a-test",
-        purpose: PlanPurpose::Apply,
-        consents: &[],
-    };
-    let approved = block_on(survey::plan_replacement(&world, &request, "history-data-3")).unwrap();
+    let replacement = Task::replace(&world, &four, "history-data-3");
+    let approved = plan(&world, &replacement);
     assert!(approved.refusals.is_empty(), "{:#?}", approved.refusals);
     kill(&world, "history-data-1", 600);
     let heavier = stack(&text.replace("cpu = \"2\"", "cpu = \"3\""));
-    let scope = ApplyScope::Replacement("history-data-3");
-    let transcript = apply_approved_with(&world, (&heavier, scope), &approved, || ());
+    let transcript =
+        apply_approved(&world, &Task { stack: heavier, ..replacement }, &approved, || ());
     assert!(
         transcript.is_complete() && transcript.count_lines("clear stalled replication") > 0,
         "{:#?}",
@@ -259,7 +252,7 @@ fn repair_works_with_refused_change_pending() {
     let world = loaded(&asynchronous());
     kill(&world, "history-data-0", 10);
     let two = scaled_in(&asynchronous());
-    let repair = apply_all(&world, &block_on(requested::repair(&world, &two, None)).unwrap());
+    let repair = apply_all(&world, &Task::repair(&world, &two, None));
     assert!(repair.changes.is_empty());
     assert_eq!(rows(&world, IotdbSim::missing_rows), 0);
     apply_all(&world, &restart(&world, &asynchronous()));
@@ -346,7 +339,7 @@ fn move_stops_at_a_silent_gap_until_it_is_repaired() {
     let confirmed = plan_for(&overridden, &two, PlanPurpose::Apply, &[CONSENT.to_owned()]);
     assert!(run(&overridden, &confirmed).is_complete(&confirmed));
 
-    apply_all(&world, &block_on(requested::repair(&world, &two, None)).unwrap());
+    apply_all(&world, &Task::repair(&world, &two, None));
     apply_all(&world, &two);
     assert_eq!(rows(&world, IotdbSim::missing_rows), 0);
 }
@@ -357,10 +350,7 @@ fn current_release_is_repaired() {
     let text = THREE.replace("2.0.5", "2.0.12");
     let world = loaded(&text);
     world.modify_cluster(|cluster| cluster.lose_batch(&within(Kind::Pod, "history-data-0")));
-    let repair = plan(
-        &world,
-        &block_on(requested::repair(&world, &stack(&text), Some("history-data-0"))).unwrap(),
-    );
+    let repair = plan(&world, &Task::repair(&world, &stack(&text), Some("history-data-0")));
     assert!(run(&world, &repair).is_complete(&repair));
     assert_eq!(rows(&world, IotdbSim::missing_rows), 0);
 }
@@ -399,8 +389,7 @@ impl World for EndlessLoad<'_> {
 #[test]
 fn long_load_keeps_the_lock_and_can_time_out_or_be_interrupted() {
     let sandbox = loaded(THREE);
-    let requested = block_on(requested::repair(&sandbox, &stack(THREE), Some("history-data-0")));
-    let repair = plan(&sandbox, &requested.unwrap());
+    let repair = plan(&sandbox, &Task::repair(&sandbox, &stack(THREE), Some("history-data-0")));
     let world = EndlessLoad { world: &sandbox, renewals: Default::default() };
 
     let outcome = run_until(&world, &repair, |_| false);

@@ -13,7 +13,7 @@ use tsinfra::apply::event::{ReplanEvent, StepEventKind};
 use tsinfra::observed::ReadScope;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::{Action, StepId};
-use tsinfra::reconcile::replan::{ApplyScope, ResumableApply};
+use tsinfra::reconcile::replan::ResumableApply;
 use tsinfra::world::{StepOutput, WriteError};
 
 use super::interrupted::pass;
@@ -55,32 +55,17 @@ impl ApplyTranscript {
 /// Runs an approved plan as `apply` does, replanning if it becomes stale.
 pub(super) fn apply_approved(
     world: &dyn World,
-    stack: &Stack,
+    stack: &impl Plannable,
     approved: &Plan,
     on_lock_notice: impl FnMut(),
 ) -> ApplyTranscript {
-    apply_approved_with(
-        world,
-        (stack, ApplyScope::Selected(&Selection::default())),
-        approved,
-        on_lock_notice,
-    )
-}
-
-pub(super) fn apply_approved_with(
-    world: &dyn World,
-    (stack, scope): (&Stack, ApplyScope<'_>),
-    approved: &Plan,
-    on_lock_notice: impl FnMut(),
-) -> ApplyTranscript {
-    let request =
-        PlanRequest { stack, digest: "of-a-test", purpose: PlanPurpose::Apply, consents: &[] };
+    let request = stack.request(PlanPurpose::Apply);
     let (stop, ben) = (AtomicBool::new(false), lock_request("ben"));
     let (lines, on_lock_notice) = (RefCell::new(Vec::new()), RefCell::new(on_lock_notice));
     let apply = ResumableApply {
         world,
         request: &request,
-        scope,
+        selection: &Selection::default(),
         approved,
         lock_request: &ben,
         stop: &stop,

@@ -35,7 +35,8 @@ fn try_plan_selection(
     selection: &Selection,
 ) -> Result<Plan, PlanError> {
     let consents = consents();
-    let request = PlanRequest { stack, digest: "of-a-test", purpose, consents: &consents };
+    let request =
+        PlanRequest { stack, digest: "of-a-test", operation: purpose.into(), consents: &consents };
     block_on(survey::plan_selection(world, &request, selection))
 }
 

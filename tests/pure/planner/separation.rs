@@ -300,8 +300,7 @@ fn replacement_needs_consent_only_if_it_could_colocate() {
             let setup = Setup { is_tdengine, nodes, zones, is_local: true, ..IOTDB };
             let (world, stack) = (setup.loaded(&[("a", 4, None)]), setup.stack(&[("a", 4, None)]));
             let pod = fail(&world, "db-a-1");
-            let plan =
-                block_on(survey::plan_replacement(&world, &request(&stack), &pod.name)).unwrap();
+            let plan = plan(&world, &Task::replace(&world, &stack, &pod.name));
             let required: Vec<&String> = plan.refusals.iter().flat_map(|it| &it.consents).collect();
             assert_eq!(required, consents, "{setup:?}: {:#?}", plan.refusals);
             assert_eq!(plan.refusals.len(), consents.len(), "{setup:?}: {:#?}", plan.refusals);
@@ -310,7 +309,7 @@ fn replacement_needs_consent_only_if_it_could_colocate() {
 }
 
 fn request(stack: &Stack) -> PlanRequest<'_> {
-    PlanRequest { stack, digest: "of-a-test", purpose: PlanPurpose::Apply, consents: &[] }
+    PlanRequest { stack, digest: "of-a-test", operation: Operation::Apply, consents: &[] }
 }
 
 /// Puts a member into a crash loop.

@@ -4,7 +4,6 @@ use serde_json::json;
 use tsinfra::desired::spread::report;
 use tsinfra::k8s::object::LABEL_ZONE;
 use tsinfra::plan::rule::Rule;
-use tsinfra::survey::requested;
 
 use super::*;
 
@@ -297,7 +296,7 @@ fn restart_is_refused_if_the_only_node_of_a_zone_is_cordoned() {
     cordon(&world, "b1", true);
     let heavier = stack(&text("", 3, "resources = { memory = \"9Gi\" }"));
     assert_refused(&world, &heavier, Rule::Quorum, "b1 is cordoned");
-    let (restart, _) = block_on(requested::restart(&world, &current, None)).unwrap();
+    let restart = Task::restart(&world, &current, None);
     assert_refused(&world, &restart, Rule::Quorum, "b1 is cordoned");
     add_nodes(&world, &["b2"]);
     apply_all(&world, &heavier);
@@ -332,7 +331,7 @@ fn without_spread_crowding_is_only_reported() {
     assert_eq!(found.notes.len(), 2, "{:?}", found.notes);
     for note in &found.notes {
         let member = note.split_once("`tsinfra restart STACK ").unwrap().1.trim_end_matches("`.");
-        let (restart, _) = block_on(requested::restart(&world, &stack, Some(member))).unwrap();
+        let restart = Task::restart(&world, &stack, Some(member));
         apply_all(&world, &restart);
     }
     assert_eq!(nodes_of(&world, "data"), ["n1", "n2", "n3"]);

@@ -27,7 +27,7 @@ fn loaded() -> Sandbox {
 
 pub(super) fn topology(world: &Sandbox, stack: &Stack) -> Topology {
     let seen =
-        block_on(survey::observe_for_plan(world, stack, PlanPurpose::Apply)).unwrap().observed;
+        block_on(survey::observe_for_plan(world, stack, &Operation::Apply)).unwrap().observed;
     match seen.databases.values().next() {
         Some(DatabaseView::Available(topology)) => topology.clone(),
         other => panic!("{other:?}"),

@@ -20,10 +20,9 @@ fn voters_are_restored_before_replacing_a_lost_member() {
     });
     pass(&world, 600);
     let stack = stack(&changed(LOCAL, r#"memory = "8Gi""#, r#"memory = "9Gi""#));
-    let request =
-        PlanRequest { stack: &stack, digest: "", purpose: PlanPurpose::Apply, consents: &[] };
+
     let data_loss_refusal = || {
-        let plan = block_on(survey::plan_replacement(&world, &request, "history-data-2")).unwrap();
+        let plan = plan(&world, &Task::replace(&world, &stack, "history-data-2"));
         plan.refusals.into_iter().find(|it| it.reason.contains("cannot check for data loss"))
     };
     assert!(plan(&world, &stack).refusals.iter().any(|it| it.rule == Rule::Quorum));

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+use tsinfra::plan::operation::Operation;
 
 use serde_json::Value;
 use tsinfra::desired::unattended::{cron_job_key, role, stored_stack};
@@ -11,9 +12,7 @@ use tsinfra::k8s::object::ObjectKey;
 use tsinfra::plan::PlanPurpose;
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::unattended::{Notifier, UnattendedReport, UnattendedRun};
-use tsinfra::reconcile::{
-    ReconcileEnd, ReconcileEvent, ReconcileOperation, ReconcileRequest, Reconciler, RunLimits,
-};
+use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::faults::faulty::FaultyWorld;
 use tsinfra::rehearsal::trial_context::TrialContext;
@@ -118,8 +117,8 @@ pub(super) async fn converge(
     selection: &Selection,
 ) -> ReconcileEnd {
     let request = ReconcileRequest {
-        planning: PlanRequest { stack, digest: "", purpose: PlanPurpose::Apply, consents: &[] },
-        operation: ReconcileOperation::Converge(selection),
+        planning: PlanRequest { stack, digest: "", operation: Operation::Apply, consents: &[] },
+        selection: selection.clone(),
         invocation: &Default::default(),
         sources: &BTreeMap::new(),
     };

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tsinfra::plan::operation::Operation;
 
 use base64::Engine as _;
 use serde_json::json;
@@ -105,7 +106,7 @@ impl Site {
         let request = PlanRequest {
             stack: &self.stack(),
             digest: "",
-            purpose: PlanPurpose::Apply,
+            operation: Operation::Apply,
             consents: &[],
         };
         block_on(survey::plan(&Sandbox::from_snapshot(self.cluster.clone()), &request)).unwrap()

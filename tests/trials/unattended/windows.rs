@@ -85,7 +85,7 @@ fn restart_of_all_members_is_never_cut_in_half() {
     let request = tsinfra::survey::PlanRequest {
         stack: &site.stack(),
         digest: "",
-        purpose: tsinfra::plan::PlanPurpose::Apply,
+        operation: tsinfra::plan::operation::Operation::Apply,
         consents: &["cluster.db".to_owned()],
     };
     let plan = crate::simulated::block_on(tsinfra::survey::plan(

@@ -9,8 +9,8 @@ use sha2::{Digest as _, Sha256};
 use crate::k8s::fields::hex;
 use crate::stack::addresses::ResourceAddress;
 use crate::stack::{
-    AllowedSources, BackupSpec, Cluster, LocalVolume, Pool, PrepareMode, RequestedOperation, Stack,
-    Tier, TierKind, TlsSource,
+    AllowedSources, BackupSpec, Cluster, LocalVolume, Pool, PrepareMode, Stack, Tier, TierKind,
+    TlsSource,
 };
 
 /// Returns the stack that restores the backup `id`, or the newest backup, into a copy of `cluster`.
@@ -65,7 +65,6 @@ pub fn stack(
         modules: Default::default(),
         renames: Default::default(),
         names: Default::default(),
-        requested: RequestedOperation::Drill(format!("drill STACK {}", backup.name)),
         ..original.clone()
     })
 }

@@ -1,25 +1,29 @@
 //! Queries about the backup and restore steps of a plan.
 
 use super::Plan;
-use super::step::{Action, StepId};
+use super::step::{Step, StepId};
 use crate::backup::task::{BackupAction, BackupTask};
 
 impl Plan {
     pub fn backup_actions(&self) -> impl Iterator<Item = (&StepId, &BackupAction)> {
-        self.steps.iter().filter_map(|(id, step)| match &step.action {
-            Action::Backup(action) => Some((id, &**action)),
-            _ => None,
-        })
+        self.steps.iter().filter_map(|(id, step)| Some((id, step.action.backup()?)))
     }
 
-    /// True if the plan consists of backup steps.
+    /// True if the plan consists of backup steps, and of the steps that clear a stall for them.
     pub fn is_backup_command(&self) -> bool {
-        !self.steps.is_empty() && self.backup_actions().count() == self.steps.len()
+        self.backup_actions().next().is_some()
+            && self
+                .steps
+                .iter()
+                .all(|(id, step)| step.action.backup().is_some() || step.clears_stall(id))
     }
 
     /// True if the plan only copies data or accesses a repository. It then runs without the stack lock.
     pub fn only_reads_databases(&self) -> bool {
-        self.is_backup_command() && !self.backup_actions().any(|(_, it)| it.task.changes_database())
+        let only_reads = |step: &Step| {
+            step.action.backup().is_some_and(|action| !action.task.changes_database())
+        };
+        !self.steps.is_empty() && self.steps.values().all(only_reads)
     }
 
     /// Returns the cluster and the target database of each restore, with the step that completes it. An empty name stands for the

@@ -77,8 +77,8 @@ impl Policy {
         let earlier = self.unfinished.iter().filter(|(repair, _)| allows(*repair));
         let continued: BTreeSet<&StepId> =
             earlier.flat_map(|(_, it)| plan.steps_approved_by(it)).collect();
-        // A restart or a move first clears stalled replication, which changes no data and no object.
-        let needs_replication = plan.steps.values().any(|it| it.catch_up_before().is_some());
+        // A restart, a move or a backup first clears stalled replication, which changes no data and no object.
+        let needs_replication = plan.steps.values().any(Step::needs_current_replicas);
         let is_allowed = |id: &StepId| {
             let step = &plan.steps[id];
             let deletes_rows =
@@ -102,8 +102,7 @@ impl Plan {
 }
 
 fn backup_kind(step: &Step) -> Option<Repair> {
-    let Action::Backup(action) = &step.action else { return None };
-    match action.task {
+    match step.action.backup()?.task {
         BackupTask::Open { .. }
         | BackupTask::Survey { .. }
         | BackupTask::Cut { .. }

@@ -1,6 +1,8 @@
 //! The plan under construction: its steps, refusals and notes so far.
 
 use std::collections::{BTreeMap, BTreeSet};
+use tsinfra_model::observed::DatabaseScope;
+use tsinfra_model::plan::drift::StateUpdate;
 
 use db_engine::database_change::DatabaseCondition;
 use tsinfra_model::inventory::Inventory;
@@ -32,11 +34,26 @@ pub struct PlanDraft {
     pub missing: Vec<String>,
     /// See [`Plan::conclusions`].
     pub conclusions: Vec<String>,
+    /// True if the draft has every step that applies or destroys the stack, so that a selection can
+    /// reduce it. Other drafts have a single task, and ignore the other differences from the stack.
+    pub covers_stack: bool,
+    /// The state to save, if the operation changes more of it than its steps show.
+    pub inventory: Option<Inventory>,
+    /// See [`Plan::is_state_outdated`].
+    pub is_state_outdated: bool,
+    pub state_updates: Vec<StateUpdate>,
+    /// The databases to query during the apply, if they are not the declared ones.
+    pub databases: Option<Vec<DatabaseScope>>,
 }
 
 impl PlanDraft {
     pub fn new(input: &PlanInput<'_>) -> Self {
         Self { steps: DraftSteps::new(input.stack.names.clone()), ..Self::default() }
+    }
+
+    /// True if the draft brings the whole stack to its declared state.
+    pub fn converges(&self, input: &PlanInput<'_>) -> bool {
+        self.covers_stack && input.purpose() == PlanPurpose::Apply
     }
 
     /// Adds a step that sends a statement to a cluster's database. `name` must be unique within the cluster.
@@ -68,16 +85,16 @@ impl PlanDraft {
             format: inventory.required_format(PLAN_FORMAT),
             stack: input.stack.name.clone(),
             namespace: input.stack.namespace.clone(),
-            purpose: input.purpose,
+            purpose: input.purpose(),
             basis: input.basis.clone(),
             called: Invocation::default(),
             remedies: self.findings.remedies(),
             drift: self.findings.drift,
-            state_updates: Vec::new(),
+            state_updates: self.state_updates,
             replaces: self.replaces,
-            requested_by: input.stack.requested.rerun_command().map(str::to_owned),
+            requested_by: input.operation.command().map(str::to_owned),
             selection: None,
-            moved: match input.purpose {
+            moved: match input.purpose() {
                 PlanPurpose::Apply => input.naming.moves(),
                 PlanPurpose::Destroy
                 | PlanPurpose::Refresh
@@ -95,8 +112,10 @@ impl PlanDraft {
             missing: self.missing,
             conclusions: self.conclusions,
             inventory,
-            is_state_outdated: false,
-            databases: crate::desired::members::databases(input.stack),
+            is_state_outdated: self.is_state_outdated,
+            databases: self
+                .databases
+                .unwrap_or_else(|| crate::desired::members::databases(input.stack)),
         };
         plan.redact();
         plan

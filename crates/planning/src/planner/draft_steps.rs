@@ -181,5 +181,6 @@ fn subjects(names: &NameIndex, step: &Step) -> impl Iterator<Item = String> {
         _ => (None, None),
     };
     let sets = step.action.object().into_iter().chain(awaited).filter_map(|key| names.set_of(key));
-    sets.map(|set| set.name).chain(cluster)
+    let backed_up = step.action.backup().map(|action| action.database.cluster.clone());
+    sets.map(|set| set.name).chain(cluster).chain(backed_up)
 }

@@ -12,14 +12,17 @@ use crate::planner::refusal::RefusalDraft;
 
 pub type Changes = BTreeMap<ObjectKey, Change>;
 
+/// The objects that each note concerns, by note text.
+pub type NoteObjects = BTreeMap<String, BTreeSet<ObjectKey>>;
+
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct Findings {
     pub refusals: BTreeSet<Refusal>,
     /// Notes in the order in which they were first added.
     pub notes: Vec<String>,
-    /// The objects that each note concerns, by note text. A partial plan omits a note if it includes none of those objects.
-    pub note_objects: BTreeMap<String, BTreeSet<ObjectKey>>,
+    /// A partial plan omits a note if it includes none of its objects.
+    pub note_objects: NoteObjects,
     /// The fixes that notes suggest for failed members, by pod name. The first note about a member wins.
     noted_remedies: BTreeMap<String, Remedy>,
     /// The fixes that refusals suggest for failed members, by pod name. The last refusal about a member wins.

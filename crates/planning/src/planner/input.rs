@@ -1,12 +1,13 @@
 //! The planner's input.
 
 use std::collections::{BTreeMap, BTreeSet};
+use tsinfra_model::plan::operation::Operation;
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::selection::MovedGroups;
 use tsinfra_model::plan::{PlanBasis, PlanPurpose};
-use tsinfra_model::stack::{RequestedOperation, Stack};
+use tsinfra_model::stack::Stack;
 use tsinfra_model::world::Preview;
 
 use crate::desired::Desired;
@@ -25,7 +26,7 @@ pub struct PlanInput<'a> {
     /// Each declared cluster, pool and member, combined with its desired and observed objects.
     pub model: &'a Model<'a>,
     pub previews: &'a BTreeMap<ObjectKey, Previewed>,
-    pub purpose: PlanPurpose,
+    pub operation: &'a Operation,
     /// The observed state that the plan is valid for.
     pub basis: &'a PlanBasis,
     /// The `--consent` addresses: `cluster.NAME`, or an object whose fields are taken over.
@@ -35,19 +36,20 @@ pub struct PlanInput<'a> {
 }
 
 impl PlanInput<'_> {
+    pub fn purpose(&self) -> PlanPurpose {
+        self.operation.purpose()
+    }
+
     /// The pods of the members that the user has declared permanently lost, with `tsinfra replace` or `--consent Pod/...`.
     pub fn declared_lost(&self) -> BTreeSet<ObjectKey> {
         let consented = self.consents.iter().filter_map(|it| it.parse::<ObjectKey>().ok());
         let mut pods: BTreeSet<ObjectKey> = consented.filter(|key| key.kind == Kind::Pod).collect();
-        if let RequestedOperation::Replace(pod) = &self.stack.requested {
-            pods.insert(pod.clone());
-        }
+        pods.extend(self.operation.replaced_pod().cloned());
         pods
     }
 
     pub fn is_declared_lost(&self, pod: &ObjectKey) -> bool {
-        matches!(&self.stack.requested, RequestedOperation::Replace(it) if it == pod)
-            || self.consents.contains(&pod.to_string())
+        self.operation.replaced_pod() == Some(pod) || self.consents.contains(&pod.to_string())
     }
 }
 

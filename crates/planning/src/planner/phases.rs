@@ -1,9 +1,13 @@
 //! Orders the operations of an apply against each other. An operation takes the steps that it must follow, and returns the steps
 //! that others must follow. Only this file adds dependencies to a step that is already planned.
 
-pub mod maintenance;
+mod maintenance;
+pub mod operation;
 
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::steps::backup::safeguard::SafetyBackup;
 use std::collections::{BTreeMap, BTreeSet};
+use tsinfra_model::plan::operation::Operation;
 
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
@@ -25,7 +29,7 @@ use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{replication, versions};
 use crate::planner::rules::membership::rollout;
-use crate::planner::steps::backup::{restore, safeguard, wipe_scratch};
+use crate::planner::steps::backup::{restore, safeguard};
 use crate::planner::steps::databases::change_database::{
     login_id, split_id, {self},
 };
@@ -55,7 +59,7 @@ use crate::planner::steps::waits::{
 
 type NamedCluster<'a> = (&'a str, &'a DesiredCluster);
 
-pub fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let clusters = || input.desired.clusters.iter().map(|(name, it)| (name.as_str(), it));
     pool::supporting_objects(input, plan);
     // An interrupted scale-in comes first: a new one reuses its steps for the members that have already stopped.
@@ -90,8 +94,18 @@ pub fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     }
     await_rebalance::steps(input, plan);
     clusters().for_each(|cluster| limit_moves(input, plan, cluster));
-    clear_stalls(input, plan);
-    back_up_first(input, plan);
+}
+
+/// Adds the steps that protect those of any operation, and orders them first.
+pub fn safeguards(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+    // With `before_risky_steps`, a cluster's backup precedes every change to the cluster.
+    for SafetyBackup { last_step, changes } in safeguard::steps(input, plan) {
+        plan.steps.order_after(changes, [last_step]);
+    }
+    // A backup waits for the replicas too, so stalls are cleared even before the backup.
+    for cluster in &input.model.clusters {
+        clear_stall(input, plan, cluster);
+    }
     store_stack_first(input, plan);
 }
 
@@ -125,19 +139,6 @@ fn store_stack_first(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     plan.steps.order_after(later, after_reconcile(&cron_job));
 }
 
-/// With `before_risky_steps`, a cluster's backup precedes every change to the cluster.
-pub fn back_up_first(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    for (changes, backup) in safeguard::steps(input, plan) {
-        plan.steps.order_after(changes, [backup]);
-    }
-}
-
-/// Plans the deletion of a drill's volumes. Returns false if there is nothing to plan yet.
-pub fn wipe_scratch(input: &PlanInput<'_>, plan: &mut PlanDraft) -> bool {
-    let jobs = wipe_scratch::steps(input, plan);
-    jobs.map(|jobs| helper_job::delete_leftovers(input, plan, &jobs)).is_some()
-}
-
 /// Plans a cluster's region moves. A member is emptied before it is removed.
 fn move_regions(
     input: &PlanInput<'_>,
@@ -157,21 +158,19 @@ fn limit_moves(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: NamedCluste
     plan.steps.order_after(moves, limit);
 }
 
-/// Clears stalled replication before all steps that wait for replicas to catch up, which would otherwise time out.
-pub fn clear_stalls(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    for (name, cluster) in &input.desired.clusters {
-        clear_stall_of(input, plan, (name, cluster));
+/// Clears stalled replication before all steps that wait for replicas to catch up, which would
+/// otherwise time out. An apply and a repair clear a stall even if no step waits.
+fn clear_stall(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
+    let steps = replication::steps_of(input, plan, cluster.name).into_iter();
+    let waiting: Vec<StepId> =
+        steps.filter(|(_, step)| step.waits_for_replicas()).map(|(id, _)| id.clone()).collect();
+    let is_repair =
+        matches!(input.operation, Operation::Repair { .. } | Operation::FinishReplacement);
+    if (!waiting.is_empty() || is_repair || plan.converges(input))
+        && let Some(clearing) = clear_stall::steps(input, plan, cluster.name, cluster)
+    {
+        plan.steps.order_after(waiting, clearing.last().cloned());
     }
-}
-
-fn clear_stall_of(input: &PlanInput<'_>, plan: &mut PlanDraft, (name, cluster): NamedCluster<'_>) {
-    let Some(own) = clear_stall::steps(input, plan, name, cluster) else { return };
-    let waits = |(id, step): &(&StepId, &Step)| {
-        !own.contains(id) && step.catch_up_before().or(step.catch_up_after()).is_some()
-    };
-    let waiting = replication::steps_of(input, plan, name).into_iter().filter(waits);
-    let waiting: Vec<StepId> = waiting.map(|(id, _)| id.clone()).collect();
-    plan.steps.order_after(waiting, own.last().cloned());
 }
 
 /// Plans the changes to a cluster's database and pools. Returns a forecast of where the removed members' replicas will go.

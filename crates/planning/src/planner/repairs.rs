@@ -1,6 +1,7 @@
 //! Finds the steps of a finished plan that repair the stack as it was last applied. Every other step counts as a change.
 
 use std::collections::{BTreeMap, BTreeSet};
+use tsinfra_model::plan::operation::Operation;
 
 use db_engine::database_change::DatabaseCondition;
 use tsinfra_model::k8s::kinds::KindPhase;
@@ -12,7 +13,7 @@ use tsinfra_model::names;
 use tsinfra_model::observed::certificates::served::ANNOTATION_PREVIOUS_EXPIRY;
 use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{ChangeOperation, Plan, PlanPurpose};
-use tsinfra_model::stack::{Repair, RequestedOperation};
+use tsinfra_model::stack::Repair;
 
 use crate::desired::{DesiredCluster, certificates};
 use crate::planner::facts::membership::members;
@@ -39,7 +40,7 @@ pub(super) fn find(input: &PlanInput<'_>, plan: &Plan) -> BTreeMap<StepId, Repai
             Some(Repair::RestartStuck)
         }
         () if replaces(input, plan, (id, step)) => Some(Repair::ReplaceMember),
-        () if matches!(input.stack.requested, RequestedOperation::Expand(_)) => {
+        () if matches!(input.operation, Operation::Expand(_)) => {
             matches!(step.action, Action::Expand { .. }).then_some(Repair::ExpandVolumes)
         }
         () if renews(step, &renewing) => Some(Repair::RenewCertificates),
@@ -99,11 +100,7 @@ fn restarts_stuck(input: &PlanInput<'_>, plan: &Plan, step: &Step) -> bool {
     restarted_pod(step).is_some_and(|pod| {
         let cluster = names::set_of_pod(pod).and_then(|set| input.desired.pool_of(&set));
         step.expects.iter().any(is_down)
-            && input
-                .observed
-                .objects
-                .get(pod)
-                .is_some_and(|it| input.stack.requested.restarts(it.uid()))
+            && input.observed.objects.get(pod).is_some_and(|it| input.operation.restarts(it.uid()))
             && cluster.is_some_and(|(name, ..)| input.observed.topology(name).is_some())
             && keeps_template(input, plan, pod)
     })

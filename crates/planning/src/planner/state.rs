@@ -100,28 +100,35 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             }
         }
     }
-    note_temporary_settings(&plan.steps, &mut inventory);
     note_online_settings(input, plan, &mut inventory);
     store_database_ids(input, &mut inventory);
-    note_unclean_stops(input, &mut inventory);
     inventory
 }
 
+/// Records in a plan's state what a later plan must know if this one is interrupted.
+pub fn record_progress(input: &PlanInput<'_>, plan: &mut Plan) {
+    note_unclean_stops(input, &mut plan.inventory);
+    note_temporary_settings(&plan.steps, &mut plan.inventory);
+    note_deletions(&plan.steps, &mut plan.inventory);
+    note_restores(plan);
+}
+
 /// Records the databases that the plan starts to restore, so that a later plan can continue them.
-pub fn with_restores(plan: &Plan, mut inventory: Inventory) -> Inventory {
+fn note_restores(plan: &mut Plan) {
     let overwrites = plan.backup_actions().any(|(_, it)| {
         matches!(it.task, BackupTask::Select { target: RestoreTarget::Existing, .. })
     });
-    for (cluster, database, _) in plan.restores() {
-        let restoring = &mut inventory.clusters.entry(cluster.to_owned()).or_default().restoring;
+    let restores =
+        plan.restores().map(|(cluster, database, _)| (cluster.to_owned(), database.to_owned()));
+    for (cluster, database) in Vec::from_iter(restores) {
+        let restoring = &mut plan.inventory.clusters.entry(cluster).or_default().restoring;
         // A recorded restore continues without consent, and drops the tables that its backup lacks.
         if overwrites {
-            restoring.remove(database)
+            restoring.remove(&database);
         } else {
-            restoring.insert(database.to_owned())
-        };
+            restoring.insert(database);
+        }
     }
-    inventory
 }
 
 /// Records the settings that the plan sends to running members, as unconfirmed.
@@ -140,7 +147,7 @@ fn note_online_settings(input: &PlanInput<'_>, plan: &Plan, inventory: &mut Inve
 }
 
 /// Records in the state which database settings `steps` change temporarily, so that a later plan can restore them.
-pub fn note_temporary_settings(steps: &BTreeMap<StepId, Step>, inventory: &mut Inventory) {
+fn note_temporary_settings(steps: &BTreeMap<StepId, Step>, inventory: &mut Inventory) {
     for (name, entry) in &mut inventory.clusters {
         entry.is_migration_limited |= steps.contains_key(&StepName::LimitMigration(name).into());
         entry.is_wal_size_lowered |= steps.contains_key(&StepName::RollWal(name).into());
@@ -164,7 +171,7 @@ pub fn note_recreated_claims(input: &PlanInput<'_>, inventory: &mut Inventory) -
 }
 
 /// Marks the listed objects that `steps` delete, so that a later plan does not report their deletion as drift.
-pub fn note_deletions(steps: &BTreeMap<StepId, Step>, inventory: &mut Inventory) {
+fn note_deletions(steps: &BTreeMap<StepId, Step>, inventory: &mut Inventory) {
     for step in steps.values() {
         if let Action::Delete { object, .. } = &step.action
             && let Some(item) = inventory.items.get_mut(object)
@@ -251,7 +258,7 @@ pub fn store_database_ids(input: &PlanInput<'_>, inventory: &mut Inventory) {
 }
 
 /// Records in the state which members stopped uncleanly, according to pod status. A pod restart would erase that status.
-pub fn note_unclean_stops(input: &PlanInput<'_>, inventory: &mut Inventory) {
+fn note_unclean_stops(input: &PlanInput<'_>, inventory: &mut Inventory) {
     for (name, entry) in &mut inventory.clusters {
         if let Some(cluster) = input.desired.clusters.get(name) {
             entry.unclean_stops = replication::unclean_stops(input.observed, &cluster.database);

@@ -1,25 +1,32 @@
-//! Turns the arguments of `tsinfra restart` and `tsinfra repair` into a request for the planner.
+//! Resolves the arguments of a command, such as the name of a member, into an [`Operation`].
 
+use crate::desired::storage::node_of_volume;
 use std::collections::BTreeSet;
+use tsinfra_model::plan::operation::Maintenance;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::selection::{ObjectOwner, UnknownAddress};
+use tsinfra_model::stack::addresses::ResourceAddress;
+use tsinfra_model::stack::nearest::nearest;
 
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::selection::{Address, Selection};
-use tsinfra_model::stack::{RequestedOperation, Stack};
+use tsinfra_model::stack::Stack;
 use tsinfra_model::world::World;
 
 use super::{PlanError, StackSurvey, observe};
 use crate::planner::facts::objects::parts;
 use crate::survey::member_name;
 
-/// Returns a copy of the stack that requests a restart of the members at `address`, and a selection that limits the plan to them.
-/// The address is a cluster, a pool, a module or a member; without one, every member restarts.
-///
-/// The request names pods by UID, so planning again does not restart a member twice.
+/// The most cluster addresses that an error lists.
+const SUGGESTIONS_MAX: usize = 6;
+
+/// Requests a restart of the members at `address`, which is a cluster, a pool, a module or a member.
+/// Without an address, every member restarts.
 pub async fn restart(
     world: &dyn World,
     stack: &Stack,
     address: Option<&str>,
-) -> Result<(Stack, Selection), PlanError> {
+) -> Result<Operation, PlanError> {
     let StackSurvey { stack: original, desired, observed, .. } =
         observe(world, stack, |_| ()).await?;
     let parts = parts::parts(&original, &desired, &observed);
@@ -46,33 +53,111 @@ pub async fn restart(
     let pods = sets.filter(is_named).flat_map(|set| observed.pods_of(set));
     let pods = pods.filter(|(key, _)| member.as_ref().is_none_or(|it| it == *key));
     let pods = pods.map(|(_, pod)| pod.uid().to_owned()).collect();
-    let requested = RequestedOperation::Restart { command: command("restart", address), pods };
-    Ok((Stack { requested, ..stack.clone() }, selection))
+    Ok(Operation::Restart {
+        command: command("restart", address),
+        pods,
+        targets: selection.targets,
+    })
 }
 
-/// Returns a copy of the stack that requests a repair of `member`, if given, and of every member with a recorded unclean stop.
+/// Requests a repair of `member`, if given, and of every member with a recorded unclean stop.
 pub async fn repair(
     world: &dyn World,
     stack: &Stack,
     member: Option<&str>,
-) -> Result<Stack, PlanError> {
+) -> Result<Operation, PlanError> {
     let mut named = BTreeSet::new();
     if let Some(name) = member {
         let StackSurvey { stack: original, desired, observed, .. } =
             observe(world, stack, |_| ()).await?;
         named.insert(member_name::resolve(&original, &desired, &observed, name)?.0.name);
     }
-    let requested =
-        RequestedOperation::Repair { command: command("repair", member), members: named };
-    Ok(Stack { requested, ..stack.clone() })
+    Ok(Operation::Repair { command: command("repair", member), members: named })
 }
 
-/// Returns a copy of the stack that requests only the completion of a member replacement. The plan then skips follow-up changes,
-/// such as a relaxed topology spread, because those would restart members.
-pub fn finish_replacement(stack: &Stack) -> Stack {
-    Stack { requested: RequestedOperation::FinishReplacement, ..stack.clone() }
+/// Requests the replacement of a member.
+pub async fn replace(
+    world: &dyn World,
+    stack: &Stack,
+    member: &str,
+) -> Result<Operation, PlanError> {
+    let StackSurvey { stack, desired, observed, .. } = observe(world, stack, |_| ()).await?;
+    let (pod, pool) = member_name::resolve(&stack, &desired, &observed, member)?;
+    Ok(Operation::Replace { pod, pool })
 }
 
-pub(super) fn command(subcommand: &str, argument: Option<&str>) -> String {
+fn command(subcommand: &str, argument: Option<&str>) -> String {
     format!("{subcommand} STACK {}", argument.unwrap_or_default()).trim_end().to_owned()
+}
+
+/// Requests a stop of the clusters at `address`, or of all clusters.
+pub fn stop(stack: &Stack, address: Option<&str>) -> Result<Operation, PlanError> {
+    let task = Maintenance::Stop(clusters(stack, address)?);
+    Ok(Operation::Maintenance { command: command("stop", address), task })
+}
+
+/// Requests a start of the clusters at `address`, or of all clusters.
+pub fn start(stack: &Stack, address: Option<&str>) -> Result<Operation, PlanError> {
+    let task = Maintenance::Start(clusters(stack, address)?);
+    Ok(Operation::Maintenance { command: command("start", address), task })
+}
+
+/// The error for a node that `vacate` cannot find.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NodeNameError {
+    #[error(
+        "cannot list the Kubernetes nodes; grant the permissions that `tsinfra rbac STACK` prints"
+    )]
+    Unlisted,
+    #[error("node `{name}` does not exist; {}", .near.as_ref().map_or_else(
+        || "use a name from `kubectl get nodes`".to_owned(),
+        |near| format!("did you mean `{near}`?"),
+    ))]
+    NotFound { name: String, near: Option<String> },
+}
+
+/// Requests that all members leave a node, given by its name or its hostname label.
+pub async fn vacate(world: &dyn World, stack: &Stack, name: &str) -> Result<Operation, PlanError> {
+    let observed = observe(world, stack, |scope| scope.nodes = true).await?.observed;
+    let nodes = || observed.of_kind(Kind::Node).map(|(key, _)| key.name.as_str());
+    if nodes().next().is_none() {
+        return Err(NodeNameError::Unlisted.into());
+    }
+    let given = name.strip_prefix("Node/").or(name.strip_prefix("node/")).unwrap_or(name);
+    let labeled = || observed.objects.nodes_named(given).next().map(|(key, _)| key.name.as_str());
+    // The volumes of a deleted Node still refer to it.
+    let volumes = observed.of_kind(Kind::PersistentVolume);
+    let deleted =
+        || volumes.filter_map(|(_, it)| node_of_volume(&it.value)).find(|it| *it == given);
+    let Some(node) = nodes().find(|it| *it == given).or_else(labeled).or_else(deleted) else {
+        let near = nearest(given, nodes()).map(str::to_owned);
+        return Err(NodeNameError::NotFound { name: given.to_owned(), near }.into());
+    };
+    let task = Maintenance::Vacate(node.to_owned());
+    Ok(Operation::Maintenance { command: command("vacate", Some(node)), task })
+}
+
+/// The names of the clusters that a cluster address or a module address selects.
+fn clusters(stack: &Stack, address: Option<&str>) -> Result<BTreeSet<String>, UnknownAddress> {
+    let all = || stack.clusters.keys().map(|name| stack.cluster_address(name).name().to_owned());
+    let Some(text) = address else { return Ok(all().collect()) };
+    let is_selected = |name: &String| match text.parse() {
+        Ok(Address::ObjectOwner(ResourceAddress::Cluster(wanted))) => wanted == *name,
+        Ok(module @ Address::Module(_)) => {
+            let part = ObjectOwner { cluster: Some(name.clone()), ..ObjectOwner::default() };
+            module.matches(&stack.stateful_set(name, ""), &part)
+        }
+        _ => text == name,
+    };
+    let selected: BTreeSet<String> = all().filter(is_selected).collect();
+    if !selected.is_empty() {
+        return Ok(selected);
+    }
+    let valid: Vec<String> =
+        all().map(|name| ResourceAddress::cluster(&name).to_string()).collect();
+    let near = match nearest(text, valid.iter().map(String::as_str)) {
+        Some(near) => vec![near.to_owned()],
+        None => valid.into_iter().take(SUGGESTIONS_MAX).collect(),
+    };
+    Err(UnknownAddress { flag: "the cluster address", address: text.to_owned(), near })
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+use tsinfra_model::plan::operation::Operation;
 
 use tsinfra_execution::apply::lock_guard::LockRequest;
 use tsinfra_execution::apply::{
@@ -28,7 +29,7 @@ pub struct Trial<'a> {
     pub stack: &'a Stack,
     /// The previously applied stack, if known.
     pub previous: Option<&'a Stack>,
-    pub purpose: PlanPurpose,
+    pub operation: &'a Operation,
     pub consents: &'a [String],
     /// The faults to inject, by request number.
     pub faults: BTreeMap<usize, Fault>,
@@ -84,7 +85,7 @@ pub(super) fn may_delete(trial: &Trial<'_>, consents: &[String]) -> bool {
             // The address of a declared cluster confirms an upgrade.
             && !trial.stack.clusters.keys().any(|name| trial.stack.cluster_address(name).to_string() == *address)
     };
-    match trial.purpose {
+    match trial.operation.purpose() {
         PlanPurpose::Destroy => clusters.all(is_deletable),
         PlanPurpose::Apply | PlanPurpose::Refresh | PlanPurpose::Adopt | PlanPurpose::Forget => {
             trial.consents.iter().chain(consents).any(is_data_consent)
@@ -102,8 +103,8 @@ pub(super) async fn plan_and_apply(
     consents: &[String],
     executor: &impl Executor,
 ) -> ActorResult {
-    let Trial { stack, purpose, .. } = *trial;
-    let request = PlanRequest { stack, digest: "of-a-trial", purpose, consents };
+    let (stack, operation) = (trial.stack, trial.operation.clone());
+    let request = PlanRequest { stack, digest: "of-a-trial", operation, consents };
     let plan = Arc::new(survey::plan(world, &request).await?);
     Ok(execute_plan(world, plan, holder, executor).await)
 }

@@ -4,10 +4,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use tsinfra_model::plan::operation::Operation;
 
 use tsinfra_execution::apply::{ApplyOutcome, StepOutcome};
 use tsinfra_model::plan::selection::Selection;
-use tsinfra_model::plan::{Plan, PlanPurpose, Refusal};
+use tsinfra_model::plan::{Plan, Refusal};
 use tsinfra_model::stack::Stack;
 use tsinfra_planning::survey::{
     PlanRequest, {self},
@@ -100,20 +101,22 @@ async fn follow_fixes(
                 kept.retain(|consent| {
                     !(consent.starts_with("Pod/") && trial.consents.contains(consent))
                 });
-                fix = apply(scene, trial, (&first, all), &kept, executor).await
+                fix = apply(scene, trial, &apply_request(&first, &kept), all, executor).await
             }
             Fix::ReplaceFirst(first) => {
-                fix = apply(scene, trial, (&first, all), consents, executor).await
+                fix = apply(scene, trial, &apply_request(&first, consents), all, executor).await
             }
             Fix::Target(address) => {
                 let selection = &Selection { targets: vec![address], ..Selection::default() };
-                fix = apply(scene, trial, (trial.stack, selection), &[], executor).await;
+                fix = apply(scene, trial, &apply_request(trial.stack, &[]), selection, executor)
+                    .await;
             }
             Fix::Repair => {
-                if let Ok(repairing) =
+                if let Ok(operation) =
                     survey::requested::repair(&scene.sandbox, trial.stack, None).await
                 {
-                    fix = apply(scene, trial, (&repairing, all), &[], executor).await;
+                    let request = PlanRequest { operation, ..apply_request(trial.stack, &[]) };
+                    fix = apply(scene, trial, &request, all, executor).await;
                 }
             }
         }
@@ -160,20 +163,23 @@ fn was_scaled_in(trial: &Trial<'_>) -> bool {
     trial.faults.values().any(|fault| *fault == Fault::Scaled)
 }
 
+fn apply_request<'a>(stack: &'a Stack, consents: &'a [String]) -> PlanRequest<'a> {
+    PlanRequest { stack, digest: "of-a-trial", operation: Operation::Apply, consents }
+}
+
 /// Runs an apply as part of a refusal's fix, without any consent to delete data. Returns the next fix.
 async fn apply(
     scene: &TrialContext,
     trial: &Trial<'_>,
-    (stack, selection): (&Stack, &Selection),
-    consents: &[String],
+    request: &PlanRequest<'_>,
+    selection: &Selection,
     executor: &impl Executor,
 ) -> Option<Fix> {
     let name = format!("fix-{}", scene.fixes.get());
     let world = FaultyWorld::new(scene, &name, false, BTreeMap::new());
-    let request =
-        PlanRequest { stack, digest: "of-a-trial", purpose: PlanPurpose::Apply, consents };
+
     let run = async {
-        let plan = Arc::new(survey::plan_selection(&world, &request, selection).await.ok()?);
+        let plan = Arc::new(survey::plan_selection(&world, request, selection).await.ok()?);
         Some(execute_plan(&world, plan, &name, executor).await)
     };
     let (plan, end) = world.run_until_killed(run).await.flatten()?;

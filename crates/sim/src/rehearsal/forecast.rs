@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use tsinfra_model::plan::operation::Operation;
 
 use db_engine::drivers::driver;
 use db_engine::engine::CountKind;
@@ -135,7 +136,7 @@ pub async fn observe(world: &dyn World, stack: &Stack) -> Result<Observed, ReadE
         }
     };
     let mut survey = survey::observe(world, stack, widen_scope).await?;
-    let holdings = survey::replica_map_queries(&survey);
+    let holdings = survey::replica_map_queries(&survey, &Operation::Apply);
     if !holdings.is_empty() {
         let scope = ReadScope { replica_maps: holdings, ..ReadScope::default() };
         survey.observed.replica_maps = world.observe(&scope).await?.replica_maps;
@@ -183,7 +184,8 @@ pub async fn rehearse_with_progress(
     };
     let is_sample = extent != TrialCoverage::Exhaustive;
     let operation =
-        TrialOperation::with_extent(name, base, stack, request.purpose, consents, extent).await;
+        TrialOperation::with_extent(name, base, stack, request.purpose.into(), consents, extent)
+            .await;
     let baseline = &operation.baseline;
     let steps = steps_of(request.plan, &baseline.actions);
     if let Some(other) = find_mismatch(request.plan, &baseline.actions) {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tsinfra_model::plan::operation::Operation;
 
 use db_engine::cluster::{Role, ScaleOut, version_numbers};
 use db_engine::drivers::driver;
@@ -29,7 +30,7 @@ pub struct TrialOperation {
     pub stack: Stack,
     /// The previously applied stack, if known.
     pub earlier: Option<Stack>,
-    pub purpose: PlanPurpose,
+    pub operation: Operation,
     pub consents: Vec<String>,
     /// The fault-free run, or `None` if it has too many steps to record.
     recording: Option<Recording>,
@@ -151,17 +152,18 @@ impl TrialOperation {
         name: String,
         base: SimCluster,
         stack: Stack,
-        purpose: PlanPurpose,
+        operation: impl Into<Operation>,
         consents: Vec<String>,
     ) -> Self {
-        Self::with_extent(name, base, stack, purpose, consents, TrialCoverage::Exhaustive).await
+        Self::with_extent(name, base, stack, operation.into(), consents, TrialCoverage::Exhaustive)
+            .await
     }
 
     pub(super) async fn with_extent(
         name: String,
         base: SimCluster,
         stack: Stack,
-        purpose: PlanPurpose,
+        operation: Operation,
         consents: Vec<String>,
         extent: TrialCoverage,
     ) -> Self {
@@ -169,7 +171,7 @@ impl TrialOperation {
         let trial = Trial {
             stack: &stack,
             previous: None,
-            purpose,
+            operation: &operation,
             consents: &consents,
             faults,
             recording: None,
@@ -182,7 +184,17 @@ impl TrialOperation {
                 (baseline, Some(recording))
             }
         };
-        Self { name, base, stack, earlier: None, purpose, consents, recording, is_large, baseline }
+        Self {
+            name,
+            base,
+            stack,
+            earlier: None,
+            operation,
+            consents,
+            recording,
+            is_large,
+            baseline,
+        }
     }
 
     /// Runs a trial. Unless a fault is an outside change to the stack, the final objects must match the fault-free run.
@@ -206,11 +218,11 @@ impl TrialOperation {
         recording: Option<&Recording>,
     ) -> TrialReport {
         let interfered = faults.values().any(|fault| fault.is_interference());
-        let Self { stack, purpose, consents, .. } = self;
+        let Self { stack, operation, consents, .. } = self;
         let trial = Trial {
             stack,
             previous: self.earlier.as_ref(),
-            purpose: *purpose,
+            operation,
             consents,
             faults,
             recording,
@@ -251,13 +263,20 @@ pub fn initial_world(stack: &Stack) -> SimCluster {
 }
 
 pub async fn after_apply(base: &SimCluster, stack: &Stack) -> SimCluster {
+    after_operation(base, stack, &Operation::Apply).await
+}
+
+pub async fn after_operation(
+    base: &SimCluster,
+    stack: &Stack,
+    operation: &Operation,
+) -> SimCluster {
     let scene = super::trial_context::TrialContext::new(base, stack);
     let faults = BTreeMap::new();
-    let purpose = PlanPurpose::Apply;
     let trial = Trial {
         stack,
         previous: None,
-        purpose,
+        operation,
         consents: &[],
         faults,
         recording: None,

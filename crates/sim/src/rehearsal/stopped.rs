@@ -8,8 +8,8 @@ use db_engine::cluster::VolumeContent;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{ANNOTATION_DATABASE, ANNOTATION_MEMBER, Kind, LABEL_CLUSTER};
 use tsinfra_model::observed::{DatabaseView, LiveObject, Observed};
+use tsinfra_model::stack::Stack;
 use tsinfra_model::stack::addresses::RenameMap;
-use tsinfra_model::stack::{RequestedOperation, Stack};
 use tsinfra_planning::desired::members;
 
 use super::matrix;
@@ -39,12 +39,7 @@ pub(super) async fn rebuild_databases(observed: &Observed, stack: &Stack) -> Sto
 
 /// Returns a copy of a stack with only its stopped clusters, each pool sized to the members that have stored data.
 fn stopped_clusters(observed: &Observed, stack: &Stack) -> Stack {
-    let mut earlier = Stack {
-        moved: Vec::new(),
-        renames: RenameMap::default(),
-        requested: RequestedOperation::Nothing,
-        ..stack.clone()
-    };
+    let mut earlier = Stack { moved: Vec::new(), renames: RenameMap::default(), ..stack.clone() };
     earlier.clusters.retain(|name, cluster| {
         cluster.pools.retain(|pool_name, pool| {
             let set = stack.stateful_set(name, pool_name);

@@ -135,7 +135,7 @@ fn partial_plans_admit_no_clients_before_the_restore() {
             let request = PlanRequest {
                 stack: &stack,
                 digest: "",
-                purpose: PlanPurpose::Apply,
+                operation: Operation::Apply,
                 consents: &[],
             };
             let partial = block_on(survey::plan_selection(&world, &request, &selection)).unwrap();

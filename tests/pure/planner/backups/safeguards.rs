@@ -86,7 +86,7 @@ fn partial_plan_includes_the_backup() {
         excludes: Vec::new(),
     };
     let request =
-        PlanRequest { stack: &smaller, digest: "", purpose: PlanPurpose::Apply, consents: &[] };
+        PlanRequest { stack: &smaller, digest: "", operation: Operation::Apply, consents: &[] };
     complete(&world, &block_on(survey::plan_selection(&world, &request, &selection)).unwrap());
     assert_eq!(listed(&world).len(), 1);
     assert!(plan(&world, &smaller).is_empty());

@@ -71,8 +71,7 @@ fn hung_leader_is_restarted_in_place() {
     pass(&world, 600);
     assert!(!is_responding(&world));
     let lighter = stack_with("memory = \"4Gi\"", "memory = \"3Gi\"");
-    let observed =
-        block_on(survey::observe_for_plan(&world, &lighter, PlanPurpose::Apply)).unwrap();
+    let observed = block_on(survey::observe_for_plan(&world, &lighter, &Operation::Apply)).unwrap();
     let status_line =
         render::status::database_line(&observed.desired.clusters["power"], &observed.observed);
     assert!(status_line.contains("The leader appears to be hung"), "{status_line}");
@@ -90,7 +89,7 @@ fn hung_leader_is_restarted_in_place() {
 fn hung_leader_is_detected_by_cause() {
     let world = world(STACK);
     let seen =
-        block_on(survey::observe_for_plan(&world, &stack(STACK), PlanPurpose::Apply)).unwrap();
+        block_on(survey::observe_for_plan(&world, &stack(STACK), &Operation::Apply)).unwrap();
     let cluster = &seen.desired.clusters["power"];
     let is_stuck = |causes: &[OutageCause]| {
         let message = "no answer within 10 s, code 2324".to_owned();

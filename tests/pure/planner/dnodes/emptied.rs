@@ -24,9 +24,7 @@ fn is_ready(world: &MonitoredWorld, pod: &str) -> bool {
 }
 
 fn replacement(world: &MonitoredWorld, stack: &Stack, pod: &str) -> Plan {
-    let request =
-        survey::PlanRequest { stack, digest: "", purpose: PlanPurpose::Apply, consents: &[] };
-    block_on(survey::plan_replacement(world, &request, pod)).unwrap()
+    plan(world, &Task::replace(world, stack, pod))
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use db_engine::placement::replica_map::Load;
 use serde_json::json;
 use tsinfra::permissions::missing;
-use tsinfra::survey::{maintenance, requested};
 
 use super::super::injected_faults::*;
 use super::super::required_permissions::RestrictedWorld;
@@ -313,12 +312,12 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
             .expect_fix("label the nodes")
             .inject(|world, stack| assert!(world.add_prerequisites(&Prerequisites::for_stack(stack)))),
         Rule::Stopped => {
-            user.apply().inject(|world, stack| drop(apply_all(world, &maintenance::stop(stack, None).unwrap())));
+            user.apply().inject(|world, stack| drop(apply_all(world, &Task::stop(stack, None))));
             user.edit_stack("8Gi", "9Gi").expect_fix("run `tsinfra start STACK cluster.history` first");
-            user.inject(|world, stack| drop(apply_all(world, &maintenance::start(stack, None).unwrap())))
+            user.inject(|world, stack| drop(apply_all(world, &Task::start(stack))))
         }
         Rule::Vacate => {
-            let vacate = |user: &User| block_on(maintenance::vacate(&user.world, &stack(&user.text), "worker-1")).unwrap();
+            let vacate = |user: &User| Task::vacate(&user.world, &stack(&user.text), "worker-1");
             user.apply();
             let refused = plan(&user.world, &vacate(user));
             user.expect_fix_in(&refused, "run `tsinfra sandbox cordon worker-1`");
@@ -328,7 +327,7 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
         }
         Rule::Unapplied => {
             let restart = |user: &User| {
-                block_on(requested::restart(&user.world, &stack(&user.text), None)).unwrap().0
+                Task::restart(&user.world, &stack(&user.text), None)
             };
             user.apply().edit_stack("8Gi", "9Gi");
             let refused = plan(&user.world, &restart(user));
@@ -343,7 +342,7 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
                 .wait();
             user.edit_stack("nodes     = 3", "nodes     = 2").expect_fix("run `tsinfra repair STACK` first");
             user.inject(|world, stack| {
-                drop(apply_all(world, &block_on(requested::repair(world, stack, None)).unwrap()))
+                drop(apply_all(world, &Task::repair(world, stack, None)))
             })
         }
         Rule::Upgrade => user

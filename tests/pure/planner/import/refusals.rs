@@ -103,8 +103,7 @@ fn takeover_refuses_a_stack_that_differs_from_the_cluster() {
         assert!(!refused.refusals.is_empty(), "{to}");
         text.push_str(&refusals(&refused));
     }
-    let (restarting, _) =
-        block_on(requested::restart(&sandbox, &stack(&imported.text), None)).unwrap();
+    let restarting = Task::restart(&sandbox, &stack(&imported.text), None);
     text.push_str(&refusals(&plan(&sandbox, &restarting)));
     converge(&sandbox, &stack(&imported.text), &[]);
     for (from, to) in &edits[..3] {

@@ -26,7 +26,7 @@ fn claim_ids(world: &Sandbox) -> BTreeMap<String, (String, String)> {
 #[test]
 fn claims_are_annotated_with_ids() {
     let (world, wanted) = applied();
-    let survey = block_on(survey::observe_for_plan(&world, &wanted, PlanPurpose::Apply)).unwrap();
+    let survey = block_on(survey::observe_for_plan(&world, &wanted, &Operation::Apply)).unwrap();
     let Some(DatabaseView::Available(topology)) = survey.observed.databases.get("history") else {
         panic!("{:?}", survey.observed.databases)
     };

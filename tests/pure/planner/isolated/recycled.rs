@@ -183,7 +183,7 @@ fn volume_of_listed_member_is_not_wiped() {
     apply_all(&world, &stack);
     rest(&world, 60);
     let observed =
-        block_on(survey::observe_for_plan(&world, &stack, PlanPurpose::Apply)).unwrap().observed;
+        block_on(survey::observe_for_plan(&world, &stack, &Operation::Apply)).unwrap().observed;
     let DatabaseView::Available(topology) = observed.databases["history"].clone() else { panic!() };
     let (world, stack) = with_released_volumes();
     let listed = topology.clone();

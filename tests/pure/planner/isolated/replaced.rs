@@ -317,7 +317,7 @@ fn removal_label_is_per_member_and_cleared_on_recovery() {
     let force_removal =
         |plan: &Plan| plan.steps.contains_key(&id("give-up/Pod/tsdb/history-data-1"));
     let listed =
-        block_on(survey::observe_for_plan(&world, &stack(SPARE), PlanPurpose::Apply)).unwrap();
+        block_on(survey::observe_for_plan(&world, &stack(SPARE), &Operation::Apply)).unwrap();
     let mut observed = listed.observed;
     let now: &'static str = format!("told-{}", member(&mut observed, "history-data-1").id).leak();
     assert!(!force_removal(&marked(now)), "the removal was already requested");

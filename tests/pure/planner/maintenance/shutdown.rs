@@ -13,12 +13,12 @@ use super::*;
 
 const TWO_CLUSTERS: &str = include_str!("../cases/cluster-removed/before.toml");
 
-fn stop(stack: &Stack) -> Stack {
-    maintenance::stop(stack, None).unwrap()
+fn stop(stack: &Stack) -> Task {
+    Task::stop(stack, None)
 }
 
-fn start(stack: &Stack) -> Stack {
-    maintenance::start(stack, None).unwrap()
+fn start(stack: &Stack) -> Task {
+    Task::start(stack)
 }
 
 fn stopped(stack: &Stack) -> Sandbox {
@@ -152,7 +152,7 @@ fn stack_changes_wait_until_the_cluster_runs() {
 fn other_clusters_can_change() {
     let both = stack(TWO_CLUSTERS);
     let world = running(&both);
-    finish(&world, &maintenance::stop(&both, Some("cluster.events")).unwrap(), &[]);
+    finish(&world, &Task::stop(&both, Some("cluster.events")), &[]);
     let mut changed = both.clone();
     changed.clusters.get_mut("history").unwrap().pools.get_mut("data").unwrap().nodes += 1;
     assert!(apply_all(&world, &changed).changes.keys().all(|it| it.name.starts_with("history")));
@@ -161,20 +161,15 @@ fn other_clusters_can_change() {
     let selection =
         Selection { excludes: vec!["cluster.events".parse().unwrap()], ..Selection::default() };
     let request =
-        PlanRequest { stack: &changed, digest: "", purpose: PlanPurpose::Apply, consents: &[] };
+        PlanRequest { stack: &changed, digest: "", operation: Operation::Apply, consents: &[] };
     assert!(block_on(survey::plan_selection(&world, &request, &selection)).unwrap().is_empty());
     assert!(world.snapshot().keys_of(Kind::Pod).iter().all(|it| it.name.starts_with("history")));
-    let restart = |address| {
-        let (stack, selection) =
-            block_on(survey::requested::restart(&world, &both, Some(address))).unwrap();
-        let request = PlanRequest { stack: &stack, ..request.clone() };
-        block_on(survey::plan_selection(&world, &request, &selection)).unwrap()
-    };
+    let restart = |address| plan(&world, &Task::restart(&world, &both, Some(address)));
     assert_refused(&restart("cluster.events"), Rule::Stopped, "tsinfra start");
     assert!(restart("cluster.history").refusals.iter().all(|it| it.rule != Rule::Stopped));
-    let error = maintenance::stop(&both, Some("cluster.event")).unwrap_err().to_string();
+    let error = survey::requested::stop(&both, Some("cluster.event")).unwrap_err().to_string();
     assert!(error.contains("did you mean cluster.events?"), "{error}");
-    assert!(maintenance::stop(&both, Some("cluster.events.pool.data")).is_err());
+    assert!(survey::requested::stop(&both, Some("cluster.events.pool.data")).is_err());
 }
 
 #[test]

@@ -43,15 +43,11 @@ fn pods_on(world: &Sandbox, node: &str) -> usize {
         .count()
 }
 
-fn vacate(world: &Sandbox, stack: &Stack, node: &str) -> Stack {
-    block_on(maintenance::vacate(world, stack, node)).unwrap()
-}
-
 /// Cordons the node of a pod. Returns the node and the request to vacate it.
-fn cordon(world: &Sandbox, stack: &Stack, pod: &str) -> (String, Stack) {
+fn cordon(world: &Sandbox, stack: &Stack, pod: &str) -> (String, Task) {
     let node = node_of(world, pod);
     assert!(world.modify_cluster(|cluster| cluster.set_cordon(&node, true)));
-    let task = vacate(world, stack, &node);
+    let task = Task::vacate(world, stack, &node);
     (node, task)
 }
 
@@ -78,7 +74,7 @@ fn members_on_csi_volumes_restart_elsewhere() {
     ] {
         let stack = stack(text);
         let base = running(&stack);
-        let uncordoned = plan(&base, &vacate(&base, &stack, &node_of(&base, pod)));
+        let uncordoned = plan(&base, &Task::vacate(&base, &stack, &node_of(&base, pod)));
         assert_refused(&uncordoned, Rule::Vacate, "tsinfra sandbox cordon worker-");
         let (node, task) = cordon(&base, &stack, pod);
         assert_golden(&format!("vacate-csi-{name}"), &plan(&base, &task));
@@ -176,10 +172,14 @@ fn members_must_be_running_and_applied() {
     assert_refused(&evicted, Rule::Vacate, "tsinfra sandbox uncordon");
     let lost = after(&|it| it.modify_cluster(|it| it.fail_node(&node, forever)));
     assert_refused(&lost, Rule::Vacate, "tsinfra replace STACK db-data-3");
-    let stopped = after(&|it| drop(finish(it, &maintenance::stop(&stack, None).unwrap(), &[])));
+    let stopped = after(&|it| drop(finish(it, &Task::stop(&stack, None), &[])));
     assert_refused(&stopped, Rule::Stopped, "tsinfra start");
     let wider = super::stack(&local("kaiwudb").replace("nodes = 4", "nodes = 5"));
-    assert_refused(&plan(&base, &vacate(&base, &wider, &node)), Rule::Unapplied, "tsinfra apply");
+    assert_refused(
+        &plan(&base, &Task::vacate(&base, &wider, &node)),
+        Rule::Unapplied,
+        "tsinfra apply",
+    );
 }
 
 #[test]
@@ -220,7 +220,8 @@ fn volume_must_be_able_to_follow() {
 #[test]
 fn unknown_node_gets_a_suggestion() {
     let stack = stack(TDENGINE);
-    let error =
-        block_on(maintenance::vacate(&sandbox(), &stack, "wroker-2")).unwrap_err().to_string();
+    let error = block_on(survey::requested::vacate(&sandbox(), &stack, "wroker-2"))
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("did you mean `worker-2`?"), "{error}");
 }

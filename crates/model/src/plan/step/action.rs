@@ -245,6 +245,10 @@ impl Action {
         }
     }
 
+    pub fn backup(&self) -> Option<&BackupAction> {
+        if let Self::Backup(action) = self { Some(action) } else { None }
+    }
+
     /// Returns the sort key among steps that are ready at the same time: creations and updates in the order of
     /// [`Kind`], then waits, then deletions in the reverse order, and data deletion last.
     pub fn rank(&self) -> i32 {

@@ -3,6 +3,7 @@
 //! The selection is derived from the step, so the planner cannot omit it, and it also covers plans that earlier
 //! releases saved.
 
+use crate::backup::task::BackupTask;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
@@ -42,6 +43,20 @@ impl Step {
         ]
         .map(StepId::from)
         .contains(id)
+    }
+
+    /// Returns whether stalled replication would keep the step from starting or completing.
+    pub fn waits_for_replicas(&self) -> bool {
+        self.needs_current_replicas() || self.catch_up_after().is_some()
+    }
+
+    /// Returns whether replicas must be in sync before the step restarts, moves or exports one.
+    pub fn needs_current_replicas(&self) -> bool {
+        self.catch_up_before().is_some()
+            || self
+                .action
+                .backup()
+                .is_some_and(|action| matches!(action.task, BackupTask::Cut { .. }))
     }
 
     /// Returns the region groups whose replicas must be in sync before a step runs its action.

@@ -7,7 +7,7 @@ use db_engine::engine::MemberState;
 use tsinfra_model::k8s::object::{LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::observed::{LiveObject, Observed};
-use tsinfra_model::stack::{RequestedOperation, Spread, Stack};
+use tsinfra_model::stack::{Spread, Stack};
 use tsinfra_model::wording::{count, summarize_names};
 
 use super::balance::{Crowding, may_be_crowded};
@@ -49,8 +49,7 @@ pub(in crate::desired) fn pods_to_move(
     observed: &Observed,
 ) -> BTreeSet<String> {
     let clusters = desired.clusters.iter().filter(|(name, cluster)| {
-        stack.requested == RequestedOperation::Nothing
-            && stack.clusters.get(*name).is_some_and(|it| it.spread.is_some())
+        stack.clusters.get(*name).is_some_and(|it| it.spread.is_some())
             && is_settled(desired, observed, name, cluster)
     });
     let found = clusters.flat_map(|(name, cluster)| {

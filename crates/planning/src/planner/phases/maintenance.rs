@@ -1,26 +1,25 @@
 //! Orders the operations of `tsinfra stop`, `start` and `vacate`.
 
 use std::collections::BTreeSet;
+use tsinfra_model::plan::operation::Maintenance;
 
 use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::plan::step::{Step, StepId};
-use tsinfra_model::stack::Maintenance;
+use tsinfra_model::plan::step::StepId;
 use tsinfra_model::wording::summarize_names;
 
-use super::{clear_stall_of, limit_moves, move_regions};
+use super::{limit_moves, move_regions};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::residents::{
     Resident, VacatedNode, {self},
 };
 use crate::planner::input::PlanInput;
-use crate::planner::rules::databases::replication;
 use crate::planner::rules::maintenance::{vacated, vacating};
 use crate::planner::steps::maintenance::relocate::Relocation;
 use crate::planner::steps::maintenance::{start, stop, vacate};
 use crate::planner::steps::rebalance::redistribute;
 use crate::planner::steps::storage::label_claims;
 
-pub fn plan(input: &PlanInput<'_>, plan: &mut PlanDraft, task: &Maintenance) {
+pub(super) fn plan(input: &PlanInput<'_>, plan: &mut PlanDraft, task: &Maintenance) {
     let named = |names: &BTreeSet<String>| {
         let clusters = input.model.clusters.iter();
         clusters.filter(|it| names.contains(it.address.name())).collect::<Vec<_>>()
@@ -33,14 +32,6 @@ pub fn plan(input: &PlanInput<'_>, plan: &mut PlanDraft, task: &Maintenance) {
             named(names).into_iter().for_each(|it| start::steps(input, plan, it))
         }
         Maintenance::Vacate(_) => vacate_node(input, plan),
-    }
-    for cluster in &input.model.clusters {
-        let waits = |(_, step): &(&StepId, &Step)| {
-            step.catch_up_before().or(step.catch_up_after()).is_some()
-        };
-        if replication::steps_of(input, plan, cluster.name).iter().any(waits) {
-            clear_stall_of(input, plan, (cluster.name, cluster));
-        }
     }
 }
 
@@ -93,7 +84,7 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     if all.is_empty() {
         label_claims::steps(input, plan);
     }
-    plan.findings.merge(replication::check(input, plan));
+
     // An empty plan reports the node as vacated.
     if !all.is_empty() && plan.steps.all().len() == 0 && !plan.findings.is_refused() {
         let names: Vec<&str> = all.iter().map(|it| it.member.key.name.as_str()).collect();

@@ -10,6 +10,7 @@ pub mod separation;
 pub mod shares;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use tsinfra_model::plan::operation::Operation;
 
 use db_engine::cluster::{EngineKind, ScaleOut};
 use db_engine::drivers::driver;
@@ -46,6 +47,7 @@ pub const TOLERANCE: u32 = 100;
 /// Returns the clusters whose replica locations must be read, because regions may move or a failed member may be replaced.
 pub fn clusters_needing_replica_map(
     stack: &Stack,
+    operation: &Operation,
     desired: &Desired,
     observed: &Observed,
 ) -> BTreeSet<String> {
@@ -55,7 +57,8 @@ pub fn clusters_needing_replica_map(
         let Some(reported) = observed.topology(name) else {
             return false;
         };
-        may_move((stack, desired, observed), name, cluster)
+        operation.vacated_node().is_some()
+            || has_storage_changes((stack, desired, observed), name, cluster)
             || separation::required_domain(stack, name).is_some()
                 && separation::movable_replicas(observed, cluster).is_some()
             || driver(cluster.database.engine).info().can_move_groups
@@ -65,7 +68,12 @@ pub fn clusters_needing_replica_map(
 }
 
 /// True if a cluster's regions may move, because its storage members change or must be rebalanced or emptied.
-pub fn may_move(
+pub fn may_move(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> bool {
+    input.operation.vacated_node().is_some()
+        || has_storage_changes((input.stack, input.desired, input.observed), name, cluster)
+}
+
+fn has_storage_changes(
     (stack, desired, observed): (&Stack, &Desired, &Observed),
     name: &str,
     cluster: &DesiredCluster,
@@ -99,7 +107,6 @@ pub fn may_move(
     };
     cluster.pools.iter().any(is_resized)
         || retires_pool(name)
-        || stack.requested.vacated_node().is_some()
         || rebalances(name)
         || empties_members(name, cluster)
 }

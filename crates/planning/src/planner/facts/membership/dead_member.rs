@@ -35,7 +35,7 @@ impl<'a> DeadMember<'a> {
     /// Returns the members that an apply has to replace.
     pub fn all(input: &PlanInput<'a>) -> Vec<Self> {
         let pods =
-            input.declared_lost().into_iter().filter(|_| input.purpose == PlanPurpose::Apply);
+            input.declared_lost().into_iter().filter(|_| input.purpose() == PlanPurpose::Apply);
         pods.filter_map(|pod| Self::from_pod(input, pod)).collect()
     }
 

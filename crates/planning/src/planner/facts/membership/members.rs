@@ -3,6 +3,7 @@
 pub mod online_settings;
 
 use std::collections::BTreeSet;
+use tsinfra_model::plan::operation::Operation;
 
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
@@ -12,7 +13,6 @@ use tsinfra_model::k8s::object::{
 };
 use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Member};
-use tsinfra_model::plan::PlanPurpose;
 use tsinfra_model::stack::Cluster;
 
 use crate::desired::{DesiredCluster, DesiredPool, members};
@@ -106,14 +106,13 @@ fn has_only_pending_restarts(input: &PlanInput<'_>, pool: &DesiredPool) -> bool 
 
 /// True if `tsinfra restart` names a pod of the pool, or if a pod must move to restore `spread`.
 pub fn is_restart_requested(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
-    let requested = &input.stack.requested;
-    let restarts = |pod: &LiveObject| requested.restarts(pod.uid()) || must_move(input, pod);
-    (requested.command().is_some() || !input.desired.pods_to_move.is_empty())
+    let restarts = |pod: &LiveObject| input.operation.restarts(pod.uid()) || must_move(input, pod);
+    (input.operation.is_restart() || !input.desired.pods_to_move.is_empty())
         && input.observed.pods_of(&pool.stateful_set).any(|(_, pod)| restarts(pod))
 }
 
 fn must_move(input: &PlanInput<'_>, pod: &LiveObject) -> bool {
-    input.purpose == PlanPurpose::Apply && input.desired.pods_to_move.contains(pod.uid())
+    *input.operation == Operation::Apply && input.desired.pods_to_move.contains(pod.uid())
 }
 
 /// True if `current` members of a pool are a majority of the metadata quorum. Always true for a pool without voters.
@@ -194,7 +193,7 @@ pub fn has_old_template(
     pod: &LiveObject,
     changes: bool,
 ) -> bool {
-    if input.stack.requested.restarts(pod.uid()) || must_move(input, pod) {
+    if input.operation.restarts(pod.uid()) || must_move(input, pod) {
         return true;
     }
     if online_settings::has_removed(input, pool, pod) {

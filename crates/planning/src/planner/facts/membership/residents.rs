@@ -33,7 +33,7 @@ pub struct Resident<'a> {
 
 impl<'a> VacatedNode<'a> {
     pub fn requested(input: &PlanInput<'a>) -> Option<Self> {
-        let name = input.stack.requested.vacated_node()?;
+        let name = input.operation.vacated_node()?;
         Some(Self {
             name,
             live: input.observed.objects.get(&ObjectKey::cluster_scoped(Kind::Node, name)),

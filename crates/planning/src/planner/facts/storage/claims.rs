@@ -5,8 +5,8 @@ use db_engine::engine::{MemberState, TopologyMember};
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, LABEL_TIER, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::actions::volume::{held_claim_uid, is_held};
+use tsinfra_model::stack::Reclaim;
 use tsinfra_model::stack::quantity::Quantity;
-use tsinfra_model::stack::{Reclaim, RequestedOperation};
 
 use crate::desired::DesiredPool;
 use crate::planner::input::PlanInput;
@@ -76,8 +76,7 @@ pub fn is_local(input: &PlanInput<'_>, object: &LiveObject) -> bool {
 
 pub fn deletion_effect<'a>(input: &PlanInput<'a>, claim: &LiveObject) -> DeletionEffect<'a> {
     // A drill's provisioned volumes hold only a copy, so they are deleted whatever their reclaim policy.
-    let is_scratch =
-        matches!(input.stack.requested, RequestedOperation::Drill(_)) && !is_local(input, claim);
+    let is_scratch = input.operation.is_drill() && !is_local(input, claim);
     if reclaim_policy(input, claim) == Reclaim::Retain && !is_scratch {
         return DeletionEffect::Kept(KeepReason::TierRetains);
     }

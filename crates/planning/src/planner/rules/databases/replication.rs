@@ -25,11 +25,18 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
     for cluster in &input.model.clusters {
         let Some(engine) = cluster.engine.info().replication else { continue };
         let (address, mut notes) = (&cluster.address, Vec::new());
-        let warnings = engine.warnings(&members::spec(input.stack, cluster.declared)).into_iter();
-        notes.extend(warnings.map(|warning| format!("Warning: in {address}, {warning}")));
-        notes.extend(implicit_async_warning(cluster));
+        // A task reports only what concerns its own steps. `vacate` moves replicas, as an apply does.
+        let reports_cluster = draft.converges(input) || input.operation.vacated_node().is_some();
+        if reports_cluster {
+            let warnings =
+                engine.warnings(&members::spec(input.stack, cluster.declared)).into_iter();
+            notes.extend(warnings.map(|warning| format!("Warning: in {address}, {warning}")));
+            notes.extend(implicit_async_warning(cluster));
+        }
         notes.extend(unmetered_note(input, draft, cluster));
-        notes.extend(check_unclean_stops(input, &mut found, draft, cluster));
+        notes.extend(
+            check_unclean_stops(input, &mut found, draft, cluster).filter(|_| reports_cluster),
+        );
         for note in notes {
             found.note_for(cluster.sets(), note);
         }
@@ -79,9 +86,9 @@ fn unmetered_note(
     cluster: &ClusterModel<'_>,
 ) -> Option<String> {
     let pods = lag(input.observed, &cluster.database)?.unmetered;
-    let waits = |step: &Step| step.catch_up_before().or(step.catch_up_after()).is_some();
-    let is_affected =
-        !pods.is_empty() && steps_of(input, plan, cluster.name).iter().any(|(_, step)| waits(step));
+
+    let is_affected = !pods.is_empty()
+        && steps_of(input, plan, cluster.name).iter().any(|(_, step)| step.waits_for_replicas());
     is_affected.then(|| {
         format!(
             "tsinfra cannot read the replication lag of {}. Steps that depend on those members wait {} s for replication \

@@ -1,6 +1,7 @@
 //! Keeps an apply away from stopped clusters. Only `tsinfra start` starts them, and changes to them are refused until then.
 
 use std::collections::BTreeSet;
+use tsinfra_model::plan::operation::Operation;
 
 use tsinfra_model::k8s::object::{LABEL_STOPPED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
@@ -8,7 +9,6 @@ use tsinfra_model::observed::shutdown::Shutdown;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::{Address, ObjectOwners, Selection};
 use tsinfra_model::plan::{Change, FieldChange, Plan, PlanPurpose, Refusal};
-use tsinfra_model::stack::RequestedOperation;
 use tsinfra_model::stack::addresses::ResourceAddress;
 
 use crate::planner::facts::databases::database;
@@ -53,7 +53,7 @@ pub fn hold_back(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
     let mut refusals = Vec::new();
     for (cluster, shutdown) in &stopped {
         let address = &cluster.address;
-        let is_requested = input.stack.requested != RequestedOperation::Nothing;
+        let is_requested = *input.operation != Operation::Apply;
         if is_requested || changed.contains(address.name()) || has_other_pools(input, cluster) {
             held.insert(address.name().to_owned());
             refusals.push(refusal(address, is_requested));

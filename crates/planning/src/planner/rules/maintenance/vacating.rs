@@ -290,6 +290,7 @@ fn require_consent(
     );
     if input.consents.contains(&consent) {
         found.note(format!("Warning: {reason}."));
+        found.used_consents.insert(consent);
     } else {
         let help = format!("{fix}, or accept the risk with --consent {consent}");
         let refusal = RefusalDraft::new(reason, help).with_consents([consent]);

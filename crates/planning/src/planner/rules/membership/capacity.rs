@@ -2,6 +2,7 @@
 //! once the pods are Pending.
 
 use std::collections::BTreeSet;
+use tsinfra_model::plan::operation::Operation;
 
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::observed::{LiveObject, Observed};
@@ -18,10 +19,15 @@ use crate::planner::rules::objects::admission::pools_with_new_pods;
 
 /// True if the Nodes have not been listed yet (as with a stack without local volumes) but are needed: to check that new pods fit
 /// on a node, to find members that share a node or a zone, or to place replicas by zone.
-pub fn needs_node_list(stack: &Stack, desired: &Desired, observed: &Observed) -> bool {
+pub fn needs_node_list(
+    stack: &Stack,
+    operation: &Operation,
+    desired: &Desired,
+    observed: &Observed,
+) -> bool {
     observed.of_kind(Kind::Node).next().is_none()
         && (!pools_with_new_pods(stack, desired, observed).is_empty()
-            || stack.requested.command().is_some()
+            || operation.command().is_some() && !operation.is_drill()
             || observed.of_kind(Kind::StatefulSet).any(|(key, live)| {
                 live.is_rolling() && desired.pending_restarts(observed, key).is_empty()
             })

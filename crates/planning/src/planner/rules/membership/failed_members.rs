@@ -6,7 +6,7 @@ use db_engine::cluster::Role;
 use db_engine::drivers::driver;
 use db_engine::engine::MemberState;
 use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
-use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Step};
@@ -269,17 +269,32 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
     }
 }
 
-/// Refuses `tsinfra replace` for a member whose pod is ready, unless the plan replaces it or finishes its replacement.
-pub fn check_running(observed: &Observed, pod: &ObjectKey, plan: &Plan) -> Option<Refusal> {
-    let is_ready = observed.objects.get(pod).is_some_and(|live| live.is_serving());
-    // The new member of an interrupted replacement has no ids on its PVCs yet.
-    let is_new = |step: &Step| matches!(&step.action, Action::Identify { claims, .. } if claims.keys().any(|it| observed.names().member_of_claim(it) == Some(&pod.name)));
+/// Refuses `tsinfra replace` for a member whose pod is ready, unless the plan replaces it or
+/// finishes its replacement.
+pub fn refuse_running_member(input: &PlanInput<'_>, plan: Plan) -> Plan {
+    let Some(pod) = input.operation.replaced_pod() else { return plan };
+    let is_ready = input.observed.objects.get(pod).is_some_and(|live| live.is_serving());
+    let is_own =
+        |claim: &ObjectKey| input.observed.names().member_of_claim(claim) == Some(&pod.name);
+    // The new member of an interrupted replacement has no IDs on its PVCs yet.
+    let is_new = |step: &Step| matches!(&step.action, Action::Identify { claims, .. } if claims.keys().any(is_own));
     let is_replaced = plan.replaces.is_some() || plan.steps.values().any(is_new);
-    (is_ready && !is_replaced && plan.refusals.is_empty()).then(|| Refusal {
+    if !is_ready || is_replaced || !plan.refusals.is_empty() {
+        return plan;
+    }
+    let name = &pod.name;
+    let refusal = Refusal {
         address: pod.to_string(),
         rule: Rule::Replace,
-        reason: format!("{} is running. `replace` is only for a member whose node or disk has failed", pod.name),
-        help: format!("to restart the member, run `tsinfra restart STACK {}`. To find a failed member, run `tsinfra status STACK`", pod.name),
+        reason: format!(
+            "{name} is running. `replace` is only for a member whose node or disk has failed"
+        ),
+        help: format!(
+            "to restart the member, run `tsinfra restart STACK {name}`. To find a failed member, run `tsinfra status STACK`"
+        ),
         consents: Vec::new(),
-    })
+    };
+    // The pool's other changes were not requested, so the refusal stands alone.
+    let (changes, steps, notes) = Default::default();
+    Plan { changes, steps, notes, selection: None, refusals: vec![refusal], ..plan }
 }

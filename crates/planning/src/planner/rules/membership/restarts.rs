@@ -47,7 +47,7 @@ pub fn note_pending(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
 /// Refuses a requested restart if the plan would also apply changes of the stack.
 pub fn refuse_other_changes(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
     let mut found = Findings::default();
-    if input.stack.requested.command().is_none() {
+    if !input.operation.is_restart() {
         return found;
     }
     let changed =

@@ -28,7 +28,7 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
             cluster.outage.is_some_and(|why| why.causes.contains(&OutageCause::Uninitialized));
         // No database responds, so a destroy deletes nothing that belongs to a different one.
         let is_lost = is_uninitialized
-            && input.purpose != PlanPurpose::Destroy
+            && input.purpose() != PlanPurpose::Destroy
             && !bootstrap::seeds_are_stopped(input, name, cluster);
         if is_lost && let Some(known) = database::stored_id(input, name) {
             found.block(

@@ -78,7 +78,7 @@ pub fn warn_crowded(input: &PlanInput<'_>) -> Findings {
         let both = input.desired.objects.get(set).zip(input.observed.objects.get(set));
         both.is_some_and(|(wanted, live)| wanted.changed_fields(live).is_empty())
     };
-    if input.stack.requested.command().is_none() {
+    if !input.operation.is_restart() {
         for warning in warnings.filter(|it| it.is_for_plans && is_unchanged(it.set)) {
             found.note_for([warning.set], warning.text);
         }

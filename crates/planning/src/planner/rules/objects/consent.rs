@@ -93,7 +93,7 @@ pub fn consent(input: &PlanInput<'_>, cluster: &str) -> Findings {
     let address = input.stack.cluster_address(cluster).to_string();
     if !input.consents.contains(&address) {
         let impact = describe_destroy_impact(input, cluster);
-        let refusal = match input.purpose {
+        let refusal = match input.purpose() {
             PlanPurpose::Destroy => RefusalDraft::new(
                 format!(
                     "{impact}. This file {}, but the cluster belongs to stack `{}`",

@@ -19,7 +19,7 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
                 && set.label(LABEL_PART_OF).is_some_and(|id| id != own_id)
         })
     };
-    let is_checked = input.purpose == PlanPurpose::Apply && input.observed.inventory.is_none();
+    let is_checked = input.purpose() == PlanPurpose::Apply && input.observed.inventory.is_none();
     let first = match &input.observed.copied_from {
         Some(first) => format!("namespace `{first}`"),
         None if is_checked && has_copied_set() => "a different namespace".to_owned(),

@@ -1,6 +1,8 @@
 //! Plans one backup: the cut, the upload, the manifest and retention.
 
 use std::collections::BTreeSet;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::stack::BackupRequest;
 
 use db_engine::drivers::driver;
 use db_engine::engine::host;
@@ -8,7 +10,7 @@ use tsinfra_model::backup::catalog::BackupSummary;
 use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::backup::{cache, retention};
 use tsinfra_model::plan::step::{Risk, StepId};
-use tsinfra_model::stack::{BackupSpec, RequestedOperation};
+use tsinfra_model::stack::BackupSpec;
 use tsinfra_model::wording::{count, summarize_names};
 
 use super::chain::TaskChain;
@@ -103,7 +105,7 @@ pub fn steps(
         "a backup exists only with its manifest",
     );
     // Only `tsinfra backup` deletes backups. Before a risky step, the older ones are the most valuable.
-    if matches!(input.stack.requested, RequestedOperation::Backup { .. }) {
+    if matches!(input.operation, Operation::Backup { request: BackupRequest::Create(_), .. }) {
         expire(input, plan, backup, &mut chain);
     }
     if !suspect.is_empty() {

@@ -124,6 +124,7 @@ fn check(
         (format!("database `{target}` exists"), part.from.is_none() && part.to.is_none());
     match (input.consents.contains(&consent) && is_whole, is_recorded(input, name, target)) {
         (true, _) => {
+            plan.findings.used_consents.insert(consent);
             plan.findings.note(format!(
                 "Warning: data loss. The backup's rows overwrite the rows of `{target}` that have the same series and timestamp. \
                  Other rows stay, so the restore checks only that no row is missing."

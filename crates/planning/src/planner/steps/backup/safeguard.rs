@@ -2,6 +2,10 @@
 //! stack sets `before_risky_steps`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use tsinfra_model::backup::task::BackupTask;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::step::Risk;
+use tsinfra_model::stack::BackupRequest;
 
 use db_engine::engine::TopologyPart;
 use tsinfra_model::backup::cache;
@@ -29,14 +33,21 @@ struct ClusterSteps {
     deletes: bool,
 }
 
-/// Adds the backups and the notes. Returns each backup's last step with the steps that must follow it.
-pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Vec<(Vec<StepId>, StepId)> {
+/// A backup that precedes the changes to its cluster.
+pub struct SafetyBackup {
+    pub last_step: StepId,
+    pub changes: Vec<StepId>,
+}
+
+/// Adds the backups and the notes.
+pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Vec<SafetyBackup> {
     if input.stack.backups.is_empty() {
         return Vec::new();
     }
-    let (clusters, mut order) = (by_cluster(input, plan), Vec::new());
+    let clusters = by_cluster(input, plan);
+    let mut planned: Vec<SafetyBackup> = Vec::new();
     for backup in input.stack.backups.values() {
-        let steps = clusters.get(backup.cluster.as_str()).filter(|it| !it.at_risk.is_empty());
+        let steps = clusters.get(backup.cluster.as_str()).filter(|steps| !steps.at_risk.is_empty());
         let Some((steps, cluster)) = steps.zip(input.desired.clusters.get(&backup.cluster)) else {
             continue;
         };
@@ -53,29 +64,47 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Vec<(Vec<StepId>, S
             plan.findings.note_for(&steps.at_risk, note.to_owned());
             continue;
         }
-        match create::exporting_members(input, cluster) {
+        match check(input, backup, cluster) {
             Ok(members) => {
                 let after =
-                    order.last().map(|(_, last): &(_, StepId)| last.clone()).into_iter().collect();
-                order.push((
-                    steps.acting.clone(),
-                    create::steps(input, plan, (backup, cluster), members, after),
-                ));
+                    planned.last().map(|earlier| earlier.last_step.clone()).into_iter().collect();
+                let last_step = create::steps(input, plan, (backup, cluster), members, after);
+                planned.push(SafetyBackup { last_step, changes: steps.acting.clone() });
             }
-            Err(why) => {
-                let reason =
-                    format!("`before_risky_steps` requires a backup before this plan, but {why}");
-                let help =
-                    format!("to continue without a new backup, confirm with --consent {address}");
-                plan.findings.refuse(
-                    &address,
-                    Rule::Backup,
-                    RefusalDraft::new(reason, help).with_consents([&address]),
-                );
+            Err(refusal) => {
+                plan.findings.refuse(&address, Rule::Backup, refusal.with_consents([&address]))
             }
         }
     }
-    order
+    planned
+}
+
+/// Returns the members that export a safety backup, or why it cannot be taken.
+fn check(
+    input: &PlanInput<'_>,
+    backup: &BackupSpec,
+    cluster: &DesiredCluster,
+) -> Result<Vec<String>, RefusalDraft> {
+    let required = "`before_risky_steps` requires a backup before this plan";
+    let skip =
+        format!("continue without a new backup, confirm with --consent {}", backup.address());
+    let members = create::exporting_members(input, cluster)
+        .map_err(|why| RefusalDraft::new(format!("{required}, but {why}"), format!("to {skip}")))?;
+    // The new backup would be the newest, so the restore would write the live rows back.
+    if let Operation::Backup { request: BackupRequest::Restore { source, .. }, .. } =
+        input.operation
+        && **source == backup.source(&input.stack.name, None)
+    {
+        let newest = cache::read_current(input.stack, input.observed, backup).pop();
+        let id = newest.map_or("ID".to_owned(), |newest| newest.id);
+        return Err(RefusalDraft::new(
+            format!("{required}, and the restore would then select that backup as the newest"),
+            format!(
+                "name the backup to restore with `--at {id}`. `tsinfra backups STACK` lists the IDs. To {skip}"
+            ),
+        ));
+    }
+    Ok(members)
 }
 
 /// True if the members run different images, and the database cannot list its databases until the upgrade has finished.
@@ -98,6 +127,17 @@ fn by_cluster<'a>(input: &PlanInput<'a>, plan: &PlanDraft) -> BTreeMap<&'a str, 
     };
     let mut all: BTreeMap<&str, ClusterSteps> = BTreeMap::new();
     for (id, step) in plan.steps.all() {
+        if let Some(action) = step.action.backup()
+            && let Some(cluster) = input.model.cluster(&action.database.cluster)
+        {
+            let steps = all.entry(cluster.name).or_default();
+            steps.acting.push(id.clone());
+            // Retention deletes backups, not the cluster's data.
+            if action.task == BackupTask::Load && step.risk == Risk::Deletes {
+                steps.at_risk.extend(cluster.sets().cloned());
+                steps.deletes = true;
+            }
+        }
         let Some((object, cluster)) =
             step.action.object().and_then(|it| Some((it, of_object(it)?)))
         else {

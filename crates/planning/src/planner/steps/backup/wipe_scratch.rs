@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use tsinfra_model::k8s::object::{Kind, LABEL_TIER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::step::{Expect, Risk, Step};
-use tsinfra_model::stack::RequestedOperation;
 
 use crate::desired::preparation;
 use crate::planner::draft::{PlanDraft, delete_id};
@@ -25,7 +24,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Option<BTreeSet<Obj
     let owned = |kind: Kind| ownership::owned(input).filter(move |(key, _)| key.kind == kind);
     let local = |kind: Kind| owned(kind).filter(|(_, live)| claims::is_local(input, live));
     let has_pods = owned(Kind::StatefulSet).next().is_some();
-    if !matches!(input.stack.requested, RequestedOperation::Drill(_)) || has_pods {
+    if has_pods {
         return None;
     }
     for (key, claim) in local(Kind::PersistentVolumeClaim) {

@@ -24,7 +24,7 @@ pub fn steps(
     (name, cluster): (&str, &DesiredCluster),
     pool: &DesiredPool,
 ) -> Option<StepId> {
-    if input.stack.requested.command().is_some() {
+    if input.operation.is_restart() {
         return None;
     }
     let (engine, topology) = (driver(cluster.database.engine), input.observed.topology(name));

@@ -14,7 +14,7 @@ use tsinfra_model::plan::actions::labels::{
 };
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepName};
-use tsinfra_model::plan::{Change, ChangeOperation, Plan};
+use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::stack::Stack;
 use tsinfra_model::world::DryRunRequest;
 
@@ -50,7 +50,7 @@ fn is_adoptable(stack: &Stack, observed: &Observed, key: &ObjectKey, live: &Live
 }
 
 /// Plans the adoption of existing objects that the stack declares and no stack manages.
-pub fn adopt(input: &PlanInput<'_>, mut plan: PlanDraft, selection: &Selection) -> Plan {
+pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) {
     plan.findings.merge(shape::check_names(input));
     let parts = parts::parts(input.stack, input.desired, input.observed);
     let mut adopted: BTreeMap<ObjectKey, &LiveObject> = BTreeMap::new();
@@ -78,7 +78,7 @@ pub fn adopt(input: &PlanInput<'_>, mut plan: PlanDraft, selection: &Selection) 
         };
         plan.changes.insert(key.clone(), change);
         let because = "the stack declares it";
-        relabel(&mut plan, (key, live), ("adopt", because), labels);
+        relabel(plan, (key, live), ("adopt", because), labels);
         adopted.insert(key.clone(), live);
     }
     let mut inventory = state::current(input);
@@ -93,7 +93,7 @@ pub fn adopt(input: &PlanInput<'_>, mut plan: PlanDraft, selection: &Selection) 
         inventory.items.insert(key.clone(), item);
     }
     add_clusters(input, &adopted, &mut inventory);
-    plan.finish(input, inventory)
+    plan.inventory = Some(inventory);
 }
 
 /// The labels that an object needs, or `None` if the stack does not declare it. PVCs take the labels of their claim template.

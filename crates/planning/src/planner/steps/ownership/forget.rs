@@ -1,6 +1,7 @@
 //! Plans `forget` and `eject`, which stop managing objects and change only their labels.
 
 use std::collections::BTreeSet;
+use tsinfra_model::plan::operation::Operation;
 
 use db_engine::drivers::driver;
 use tsinfra_model::inventory::InventoryItem;
@@ -9,8 +10,7 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::labels::{OWNERSHIP_LABELS, Relabeling, is_tsinfra_label};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::{Address, ObjectOwner, ObjectOwners, Selection};
-use tsinfra_model::plan::{Change, ChangeOperation, Plan};
-use tsinfra_model::stack::RequestedOperation;
+use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::stack::addresses::ResourceAddress;
 
 use crate::desired::{labels, unattended};
@@ -38,11 +38,11 @@ fn is_declared_tier_volume(
 }
 
 /// Plans the release of objects that the stack owns but no longer declares. An eject releases all objects.
-pub fn forget(input: &PlanInput<'_>, mut plan: PlanDraft, selection: &Selection) -> Plan {
+pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) {
     let parts = parts::parts(input.stack, input.desired, input.observed);
     let mut inventory = state::current(input);
     let mut released: BTreeSet<&ObjectKey> = BTreeSet::new();
-    let is_eject = matches!(input.stack.requested, RequestedOperation::Eject(_));
+    let is_eject = matches!(input.operation, Operation::Eject { .. });
     let because = if is_eject { "the stack is ejected" } else { "the stack no longer declares it" };
     let cron_job = unattended::cron_job_key(&input.stack.namespace, &input.stack.name);
     if is_eject && input.observed.objects.contains_key(&cron_job) {
@@ -77,7 +77,7 @@ pub fn forget(input: &PlanInput<'_>, mut plan: PlanDraft, selection: &Selection)
             fields: Vec::new(),
         };
         plan.changes.insert(key.clone(), change);
-        relabel(&mut plan, (key, live), ("stop managing", because), label_removals(live, is_eject));
+        relabel(plan, (key, live), ("stop managing", because), label_removals(live, is_eject));
         let item = InventoryItem {
             uid: live.uid().to_owned(),
             released: true,
@@ -88,7 +88,7 @@ pub fn forget(input: &PlanInput<'_>, mut plan: PlanDraft, selection: &Selection)
     }
     plan.findings.merge(adoption::refuse_partial_forget(input, &released));
     if is_eject {
-        warn_ejected(input, &mut plan, &released);
+        warn_ejected(input, plan, &released);
     } else if plan.changes.keys().any(|key| key.kind == Kind::StatefulSet) {
         plan.findings.note(
             "Pods keep their labels, and any PVCs that the StatefulSet creates later inherit the labels in its \
@@ -109,7 +109,7 @@ pub fn forget(input: &PlanInput<'_>, mut plan: PlanDraft, selection: &Selection)
         }
         ResourceAddress::Tier(_) => true,
     });
-    plan.finish(input, inventory)
+    plan.inventory = Some(inventory);
 }
 
 /// The address under which the stack declares an object, preferring the address that the user selected.

@@ -7,6 +7,7 @@
 mod patches;
 
 use std::collections::BTreeSet;
+use tsinfra_model::plan::operation::Operation;
 
 use serde_json::json;
 use tsinfra_model::inventory::Inventory;
@@ -18,8 +19,8 @@ use tsinfra_model::observed::foreign::{
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
-use tsinfra_model::plan::{Change, ChangeOperation, Plan, PlanPurpose};
-use tsinfra_model::stack::{Cluster, Pool, RequestedOperation, Stack};
+use tsinfra_model::plan::{Change, ChangeOperation, PlanPurpose};
+use tsinfra_model::stack::{Cluster, Pool, Stack};
 use tsinfra_model::wording::count;
 use tsinfra_model::world::DryRunRequest;
 
@@ -56,26 +57,27 @@ pub fn dry_run_requests(
     })
 }
 
-/// Returns the takeover plan, or `None` if the ordinary plan applies.
-pub fn plan(input: &PlanInput<'_>, selection: &Selection) -> Option<Plan> {
+/// Plans or refuses the takeover. Returns false if no cluster awaits one.
+pub fn steps(input: &PlanInput<'_>, draft: &mut PlanDraft, selection: &Selection) -> bool {
     let has_begun = |cluster: &Cluster| {
         input.observed.inventory.as_ref().is_some_and(|it| it.clusters.contains_key(&cluster.name))
     };
     let clusters = foreign::awaiting_takeover(input.stack, input.observed).filter(|cluster| {
-        match input.purpose {
+        match input.purpose() {
             PlanPurpose::Forget => false,
             PlanPurpose::Destroy => has_begun(cluster),
             PlanPurpose::Apply | PlanPurpose::Refresh | PlanPurpose::Adopt => true,
         }
     });
     let clusters: Vec<&Cluster> = clusters.collect();
-    let (mut draft, mut inventory) = (PlanDraft::new(input), state::current(input));
-    let is_apply = input.purpose == PlanPurpose::Apply
-        && input.stack.requested == RequestedOperation::Nothing
-        && selection.is_all();
+    if clusters.is_empty() {
+        return false;
+    }
+    let mut inventory = state::current(input);
+    let is_apply = *input.operation == Operation::Apply && selection.is_all();
     for cluster in &clusters {
         if is_apply {
-            Takeover { input, cluster, plan: &mut draft, inventory: &mut inventory }.steps()
+            Takeover { input, cluster, plan: draft, inventory: &mut inventory }.steps()
         } else {
             draft.findings.block(
                 input.stack.cluster_address(&cluster.name),
@@ -86,9 +88,10 @@ pub fn plan(input: &PlanInput<'_>, selection: &Selection) -> Option<Plan> {
         }
     }
     state::store_database_ids(input, &mut inventory);
-    let databases =
-        clusters.iter().map(|cluster| members::foreign_database(input.stack, cluster)).collect();
-    (!clusters.is_empty()).then(|| Plan { databases, ..draft.finish(input, inventory) })
+    let databases = clusters.iter().map(|cluster| members::foreign_database(input.stack, cluster));
+    draft.databases = Some(databases.collect());
+    draft.inventory = Some(inventory);
+    true
 }
 
 struct Takeover<'a, 'b> {

@@ -67,7 +67,7 @@ pub fn forecast_evacuation(
     with_regions(input, (name, cluster), |context, departing| {
         let shrinks = cluster.pools.iter().any(|pool| members::shrinks(input, pool));
         if departing.is_empty()
-            || !regions::may_move((input.stack, input.desired, input.observed), name, cluster)
+            || !regions::may_move(input, name, cluster)
             || !shrinks && retired_pools::awaits_members(input, name, cluster)
         {
             return None;
@@ -89,8 +89,7 @@ pub fn steps(
     (name, cluster): (&str, &DesiredCluster),
     evacuation: Option<EvacuationForecast>,
 ) -> Option<BTreeSet<StepId>> {
-    let may_move =
-        || regions::may_move((input.stack, input.desired, input.observed), name, cluster);
+    let may_move = || regions::may_move(input, name, cluster);
     if let Some(ReplicaMapView::Unavailable { why }) = input.observed.replica_maps.get(name) {
         if may_move() {
             plan.findings.merge(removals::warn_unknown_placement(input, name, why));

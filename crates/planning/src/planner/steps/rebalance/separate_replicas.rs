@@ -1,6 +1,7 @@
 //! Moves replicas apart in a cluster with `spread`. IoTDB and TDengine place new replicas without regard to nodes or zones.
 
 use std::collections::BTreeSet;
+use tsinfra_model::plan::operation::Operation;
 
 use db_engine::cluster::ScaleOut;
 use db_engine::drivers::driver;
@@ -8,7 +9,6 @@ use db_engine::placement::fill::PlacementGoal;
 use db_engine::placement::separate::separate;
 use db_engine::placement::separation::Separation;
 use db_engine::placement::separation_loss::FailureDomain;
-use tsinfra_model::stack::RequestedOperation;
 use tsinfra_model::wording::{count, summarize_names};
 
 use crate::desired::DesiredCluster;
@@ -31,7 +31,7 @@ pub fn plan_moves(
 ) -> Option<PlannedMoves> {
     let (input, name) = (regions.input, regions.cluster);
     let domain = required_domain(input.stack, name)?;
-    if !matches!(input.stack.requested, RequestedOperation::Nothing | RequestedOperation::Drill(_))
+    if !matches!(input.operation, Operation::Apply | Operation::Drill { .. })
         || !regions.joining.is_empty()
     {
         return None;

@@ -90,7 +90,7 @@ impl<'a> RollingRestart<'a> {
         let (mut ready, broken) = (self.ready.clone(), &self.broken);
         let set = input.observed.objects.get(&pool.stateful_set);
         if let Some(why) = &self.blocker {
-            if input.stack.requested.command().is_some()
+            if input.operation.is_restart()
                 && facts::membership::members::is_restart_requested(input, pool)
             {
                 return plan.findings.merge(quorum::restart_refusals(input, cluster, pool));

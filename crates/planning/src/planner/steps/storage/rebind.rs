@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{ANNOTATION_REBOUND, Kind, ObjectKey};
 use tsinfra_model::k8s::views::ClaimView;
 use tsinfra_model::observed::LiveObject;
@@ -25,24 +24,20 @@ use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 const BECAUSE: &str = "its PVC was deleted, and you confirmed that the volume can be bound again";
 
-/// Rebinds or refuses the selected clusters that have stranded volumes, and returns the state to save. Returns `None` if there
+/// Rebinds or refuses the selected clusters that have stranded volumes, and returns false if there
 /// are none. Otherwise the plan must contain nothing else, because the other rules assume that a member without a PVC is new.
-pub fn steps(
-    input: &PlanInput<'_>,
-    plan: &mut PlanDraft,
-    selection: &Selection,
-) -> Option<Inventory> {
+pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) -> bool {
     let (mut clusters, _) = stranded::clusters(input);
     clusters.retain(|it| choice(input, it) != StrandedChoice::StartEmpty);
     let namespace = ObjectKey::cluster_scoped(Kind::Namespace, &input.stack.namespace);
     let live_namespace = input.observed.objects.get(&namespace);
     if clusters.is_empty() || live_namespace.is_some_and(LiveObject::is_terminating) {
-        return None;
+        return false;
     }
     let parts = parts::parts(input.stack, input.desired, input.observed);
     clusters.retain(|it| it.model.sets().any(|set| selection.selects(set, &parts)));
     if clusters.is_empty() {
-        return None;
+        return false;
     }
     let mut inventory = state::refreshed(input);
     for cluster in &clusters {
@@ -66,7 +61,8 @@ pub fn steps(
         let what = (&namespace, object.manifest.clone(), object.summary.clone());
         create(plan, what, DEFAULT_CREATE_REASON, BTreeSet::new());
     }
-    Some(inventory)
+    plan.inventory = Some(inventory);
+    true
 }
 
 fn rebind(input: &PlanInput<'_>, plan: &mut PlanDraft, volume: &StrandedVolume<'_>) {

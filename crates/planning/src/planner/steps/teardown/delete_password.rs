@@ -39,7 +39,7 @@ pub fn steps(
         let mut declared = input.stack.clusters.values();
         if !claims.iter().all(is_deleted) {
             keep(plan, key, live, "the cluster's retained volumes need its password");
-        } else if input.purpose == PlanPurpose::Apply
+        } else if input.purpose() == PlanPurpose::Apply
             && declared.any(|it| it.credentials.as_ref() == Some(&key.name))
         {
             keep(plan, key, live, "another cluster uses it");

@@ -45,7 +45,7 @@ pub fn keep_volume(
     let Some((volume, volume_live)) = claims::volume_of(input, live) else { return };
     // In an apply, `reclaim_policy` sets the volumes of such a tier to `Retain` first.
     let tier = live.label(LABEL_TIER).and_then(|tier| input.stack.storage.get(tier));
-    let is_patched = input.purpose == PlanPurpose::Apply
+    let is_patched = input.purpose() == PlanPurpose::Apply
         && held_claim_uid(&volume_live.value).is_none()
         && tier.is_some_and(|tier| {
             tier.reclaim == Reclaim::Retain
