@@ -2,6 +2,7 @@
 //!
 //! Each part is an ordinary plan. The user approves the first one, which shows what the drill creates.
 
+use crate::inventory::history::CommandKind;
 use crate::plan::operation::Operation;
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -66,6 +67,7 @@ impl Reconciler<'_> {
         let journal = RunJournal::new(
             records,
             self.holder,
+            CommandKind::Drill,
             &drill.command().replacen(" STACK", "", 1),
             self.limits.repair,
         );

@@ -1,5 +1,6 @@
 //! Records a run in the stack's history and as Kubernetes Events, and finds the runs that may still be finished.
 
+use crate::inventory::history::CommandKind;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use crate::wording::{count, seconds};
 use crate::world::records::StackRecords;
 
 /// The commands that neither change the stack nor withdraw the approval of an earlier run.
-const NEUTRAL_COMMANDS: [&str; 4] = ["backup", "drill", "pause", "resume"];
+const NEUTRAL_COMMANDS: [CommandKind; 4] =
+    [CommandKind::Backup, CommandKind::Drill, CommandKind::Pause, CommandKind::Resume];
 
 pub struct RunJournal<'a> {
     records: StackRecords<'a>,
@@ -27,12 +29,14 @@ impl<'a> RunJournal<'a> {
     pub fn new(
         records: StackRecords<'a>,
         actor: &str,
+        kind: CommandKind,
         command: &str,
         repair: Option<Repair>,
     ) -> Self {
         let entry = RunEntry {
             actor: actor.to_owned(),
             command: command.to_owned(),
+            kind: Some(kind),
             repair,
             ..RunEntry::default()
         };
@@ -47,11 +51,11 @@ impl<'a> RunJournal<'a> {
             (None, Some(member)) => format!("replace {member}"),
             (None, None) => plan.purpose.command().to_owned(),
         };
-        if limits.is_part || plan.is_state_only() || command == "backups" {
+        if limits.is_part || plan.is_state_only() || plan.command_kind == CommandKind::ListBackups {
             return None;
         }
         let records = StackRecords { world, namespace: &plan.namespace, stack: &plan.stack };
-        let mut journal = Self::new(records, holder, &command, limits.repair);
+        let mut journal = Self::new(records, holder, plan.command_kind, &command, limits.repair);
         let entry = journal.entry.get_mut();
         (entry.steps, entry.plan) = (plan.steps.len(), saved::to_history(plan));
         entry.window.clone_from(&limits.window);
@@ -127,16 +131,16 @@ pub fn unfinished<'h>(
 ) -> Vec<(Repair, &'h RunEntry)> {
     let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
     for run in history.runs.iter().rev() {
-        let verb = run.command.split(' ').next().unwrap_or_default();
+        let kind = run.command_kind();
         let is_open = run.result != RunResult::Complete && !settled.contains(&run.id);
         match run.repair {
-            _ if NEUTRAL_COMMANDS.contains(&verb) => {}
+            _ if NEUTRAL_COMMANDS.contains(&kind) => {}
             // A later run decides afresh whether this work is needed.
             Some(Repair::FinishApproved | Repair::RestartStuck | Repair::ExpandVolumes) => {}
             Some(repair) => found.extend((seen.insert(repair) && is_open).then_some((repair, run))),
             None => {
-                let is_approved =
-                    matches!(verb, "apply" | "replace") && run.result != RunResult::Interrupted;
+                let is_approved = matches!(kind, CommandKind::Apply | CommandKind::Replace)
+                    && run.result != RunResult::Interrupted;
                 found.extend((is_open && is_approved).then_some((Repair::FinishApproved, run)));
                 break;
             }

@@ -192,6 +192,8 @@ fn step_expecting(expect: Expect, action: Action) -> Step {
         timeout_seconds: 1,
         risk: Risk::None,
         bytes: 0,
+        repair: None,
+        upgrades: false,
     }
 }
 

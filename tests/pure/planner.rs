@@ -104,7 +104,7 @@ use tsinfra::{language, render};
 use crate::config::proptest_config;
 
 /// Runs a future on one thread, as the commands do.
-fn block_on<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
 }
 

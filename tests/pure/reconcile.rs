@@ -1,6 +1,7 @@
 //! Drives `reconcile` on the sandbox, without a terminal.
 #![allow(clippy::unwrap_used, reason = "a failed setup fails the test")]
 
+use crate::planner::block_on;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,10 +10,10 @@ use tsinfra::plan::operation::Operation;
 use tsinfra::survey::requested;
 
 use tsinfra::language;
+use tsinfra::plan::Plan;
 use tsinfra::plan::invocation::Invocation;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::Action;
-use tsinfra::plan::{Plan, PlanPurpose};
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Stack;

@@ -11,7 +11,6 @@ use tsinfra::apply::event::StepEventKind;
 use tsinfra::backup::catalog::{BackupSummary, Catalog, ResticSnapshot};
 use tsinfra::backup::scratch;
 use tsinfra::k8s::object::{Kind, ObjectKey};
-use tsinfra::plan::PlanPurpose;
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::drill::DrillRequest;
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};

@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
-use tsinfra::plan::PlanPurpose;
 use tsinfra::plan::operation::Operation;
 use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::matrix::{

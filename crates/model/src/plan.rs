@@ -22,6 +22,7 @@ pub mod snapshot;
 pub mod selection;
 pub mod step;
 
+use crate::inventory::history::CommandKind;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,15 +44,15 @@ use crate::inventory::Inventory;
 use crate::k8s::object::ObjectKey;
 use crate::observed::DatabaseScope;
 use crate::sealed::Format;
+use crate::stack::ResourceMove;
 use crate::stack::addresses::{RenameMap, ResourceAddress};
-use crate::stack::{Repair, ResourceMove};
 
 /// The format version of saved plans.
 ///
 /// A plan with a different major version is refused. Unknown fields from a later minor version are ignored, so such fields must
 /// be for display only. [`Step`], [`PlanBasis`] and the types in them are the exception: an unknown field, action, precondition
 /// or wait rejects the whole file, so that no step runs partly understood and no check is skipped.
-pub const PLAN_FORMAT: Format = Format { major: 1, minor: 17 };
+pub const PLAN_FORMAT: Format = Format { major: 1, minor: 18 };
 
 /// A complete description of an apply, computed in advance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -77,6 +78,9 @@ pub struct Plan {
     /// The command, such as `restart`, that requested the plan, with the placeholder `STACK` for the stack file's path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_by: Option<String>,
+    /// The subcommand that requested the plan.
+    #[serde(default)]
+    pub command_kind: CommandKind,
     /// The `--target` and `--exclude` selection of a partial plan.
     #[serde(default)]
     pub selection: Option<PlanSelection>,
@@ -98,9 +102,6 @@ pub struct Plan {
     #[serde(rename = "outlooks", default)]
     pub impacts: Vec<RegionImpact>,
     pub notes: Vec<String>,
-    /// The steps that repair the stack as it was last applied, rather than change it.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub repairs: BTreeMap<StepId, Repair>,
     /// The fixes for members that will not recover automatically, by pod name. Plan files keep only the text of these fixes.
     #[serde(skip)]
     pub remedies: BTreeMap<String, Remedy>,
@@ -190,6 +191,11 @@ pub struct FieldChange {
 }
 
 impl FieldChange {
+    /// Returns the name of the annotation that changes, on the object or on its pod template.
+    pub fn annotation(&self) -> Option<&str> {
+        self.path.split_once(".metadata.annotations[\"")?.1.strip_suffix("\"]")
+    }
+
     pub fn reversed(&self) -> Self {
         Self { before: self.after.clone(), after: self.before.clone(), ..self.clone() }
     }

@@ -12,7 +12,6 @@ pub mod rules;
 pub mod state;
 pub mod steps;
 pub mod phases;
-mod repairs;
 
 use crate::planner::findings::NoteObjects;
 use tsinfra_model::k8s::object::ObjectKey;
@@ -103,7 +102,7 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, selection: &Selection) ->
     if covers_stack {
         plan = select(input, stopped_clusters::hold_back(input, plan), selection, &note_objects);
     }
-    plan.repairs = repairs::find(input, &plan);
+
     state::record_progress(input, &mut plan);
     if covers_stack && plan.selection.is_none() {
         plan.is_state_outdated =

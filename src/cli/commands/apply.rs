@@ -1,6 +1,5 @@
 //! `tsinfra apply`: applies a stack file or a saved plan.
 
-use crate::cli::planning;
 use crate::plan::operation::Operation;
 use crate::reconcile::{ReconcileEnd, ReconcileRequest};
 use std::path::PathBuf;
@@ -19,8 +18,8 @@ use crate::cli::options::{
 use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
 use crate::cli::{planning, worlds};
+use crate::plan::Plan;
 use crate::plan::policy::{Policy, StepKind};
-use crate::plan::{Plan, PlanPurpose};
 use crate::reconcile::{RunLimits, SavedApplyError, journal};
 use crate::render;
 use crate::stack::{MaintenanceWindow, Repair};

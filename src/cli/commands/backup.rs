@@ -14,8 +14,6 @@ use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
 use crate::cli::{planning, worlds};
 use crate::language::is_dns_label;
-use crate::plan::PlanPurpose;
-use crate::plan::selection::Selection;
 use crate::reconcile::drill::{DrillError, DrillRequest};
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, Reconciler};
 use crate::stack::nearest::nearest;

@@ -9,7 +9,6 @@ use crate::cli::options::{
 };
 use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
-use crate::plan::PlanPurpose;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:

@@ -4,16 +4,14 @@ use crate::plan::Plan;
 use crate::stack::Stack;
 use crate::survey::requested;
 use crate::world::World;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
 use crate::cli::options::{ConsentOptions, RunOptions, StackArgument, TargetOptions};
 use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
-use crate::plan::PlanPurpose;
 
 pub(crate) const STOP_EXAMPLES: &str = "\
 Examples:

@@ -9,7 +9,6 @@ use crate::cli::exit::{CommandError, Exit};
 use crate::cli::options::{RunOptions, StackArgument, TargetOptions};
 use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
-use crate::plan::PlanPurpose;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:

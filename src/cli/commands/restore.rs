@@ -14,7 +14,6 @@ use crate::cli::options::{ConsentOptions, RunOptions, TargetOptions};
 use crate::cli::output::screen::Screen;
 use crate::cli::select_cluster;
 use crate::cli::terminal::Terminal;
-use crate::plan::PlanPurpose;
 use crate::plan::invocation::quoted;
 use crate::stack::{BackupRequest, BackupSpec, DatabaseRestore, Stack};
 use crate::wording::summarize_names;

@@ -16,7 +16,6 @@ use crate::desired::spread;
 use crate::k8s::object::Kind;
 use crate::lock::StackLock;
 use crate::observed::ReadScope;
-use crate::plan::PlanPurpose;
 use crate::plan::rule::Rule;
 use crate::render::status::tolerance;
 use crate::survey::{

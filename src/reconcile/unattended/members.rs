@@ -1,5 +1,6 @@
 //! The conditions of members that an unattended run recognizes: stuck, without a Node, or short of space.
 
+use crate::inventory::history::CommandKind;
 use std::collections::BTreeSet;
 
 use crate::desired::{DesiredCluster, storage};
@@ -134,7 +135,8 @@ pub(super) fn possibly_stopped(
     history: &History,
 ) -> BTreeSet<String> {
     let checked = control.heartbeat.as_ref().map_or(0, |it| it.checked_after);
-    let has_stop = history.runs.iter().any(|it| it.id > checked && it.command.starts_with("stop"));
+    let has_stop =
+        history.runs.iter().any(|run| run.id > checked && run.command_kind() == CommandKind::Stop);
     let is_stopped = |name: &&String| match observed.sets_of(name).next() {
         Some(_) => observed.shutdown(&stack.name, name).is_some(),
         None => has_stop || control.stopped.contains(*name),

@@ -12,8 +12,8 @@ use crate::k8s::object::{ANNOTATION_STACK_DIGEST, Kind, ObjectKey};
 use crate::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
 use crate::observed::usage::VolumeMount;
 use crate::observed::{LiveObject, ReadScope};
+use crate::plan::Plan;
 use crate::plan::policy::{Policy, StepKind};
-use crate::plan::{Plan, PlanPurpose};
 use crate::reconcile::journal;
 use crate::stack::{MaintenanceWindow, Repair, Stack, Unattended};
 use crate::survey::{
@@ -98,8 +98,11 @@ impl Situation {
         let pools = stopped.iter().flat_map(|name| &survey.desired.clusters[name].pools);
         let sets: Vec<&ObjectKey> = pools.map(|pool| &pool.stateful_set).collect();
         // Restoring the StatefulSet of a stopped cluster would start the cluster.
-        plan.repairs
-            .retain(|id, _| plan.steps[id].action.object().is_none_or(|it| !sets.contains(&it)));
+        for step in plan.steps.values_mut() {
+            if step.action.object().is_some_and(|object| sets.contains(&object)) {
+                step.repair = None;
+            }
+        }
         let cron_job = cron_job_key(namespace, stack);
         // An apply that was killed before it stored its stack has approved steps of a different stack.
         let has_same_stack = |plan: &Plan| {

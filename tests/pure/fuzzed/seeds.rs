@@ -17,7 +17,7 @@ use tsinfra::inventory::Inventory;
 use tsinfra::k8s::object::Kind;
 use tsinfra::lock::StackLock;
 use tsinfra::observed::Observed;
-use tsinfra::plan::{Plan, PlanPurpose, saved};
+use tsinfra::plan::{Plan, saved};
 use tsinfra::sandbox::Sandbox;
 use tsinfra::survey::{
     PlanRequest, {self},

@@ -1,6 +1,7 @@
 //! Backups in the sandbox: the commands that the tests share, retention, the lock, and the lifecycle of the Jobs.
 
 mod drills;
+mod every_operation;
 mod restores;
 mod safeguards;
 

@@ -18,10 +18,10 @@ use tsinfra::inventory::Inventory;
 use tsinfra::k8s::object::ObjectKey;
 use tsinfra::lock::StackLock;
 use tsinfra::observed::{LiveObject, ObjectVersion, Observed, ReadScope};
+use tsinfra::plan::Plan;
 use tsinfra::plan::graph::StepGraph;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::Action;
-use tsinfra::plan::{Plan, PlanPurpose};
 use tsinfra::rehearsal::forecast::{
     RehearsalRequest, RehearsalResult, {self},
 };

@@ -130,7 +130,7 @@ impl ClusterSketch {
         let (config_size, data_size, wal_size) =
             (5 + expansions, 20 + 10 * expansions, 5 + expansions);
         let [meta, data, log] = storage.tiers();
-        let wal = if wal {
+        let wal = if *wal {
             format!(", wal = {{ tier = \"{log}\", size = \"{wal_size}Gi\" }}")
         } else {
             String::new()

@@ -131,7 +131,7 @@ fn restarts(plan: &Plan) -> Vec<&str> {
 }
 
 #[track_caller]
-fn assert_refused(world: &Sandbox, stack: &Stack, rule: Rule, words: &str) {
+fn assert_refused(world: &Sandbox, stack: &impl Plannable, rule: Rule, words: &str) {
     let refusals = plan(world, stack).refusals;
     assert!(
         refusals.iter().any(|it| it.rule == rule && it.reason.contains(words)),

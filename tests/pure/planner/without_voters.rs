@@ -30,6 +30,10 @@ fn voters_are_restored_before_replacing_a_lost_member() {
     let help = data_loss_refusal().expect("a refusal").help;
     let target = help.split_once("--target ").expect(&help).1.trim_end_matches('`');
     let selection = Selection { targets: vec![target.parse().unwrap()], ..Selection::default() };
-    run(&world, &block_on(survey::plan_selection(&world, &request, &selection)).unwrap());
+    run(
+        &world,
+        &block_on(survey::plan_selection(&world, &stack.request(PlanPurpose::Apply), &selection))
+            .unwrap(),
+    );
     assert_eq!(data_loss_refusal(), None);
 }

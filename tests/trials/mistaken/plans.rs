@@ -256,6 +256,8 @@ fn add_deletions(plan: &mut Plan, objects: &[ObjectKey]) {
             timeout_seconds: 60,
             risk: Risk::None,
             bytes: 0,
+            repair: None,
+            upgrades: false,
         };
         plan.steps.insert(StepId(format!("delete/{object}")), step);
     }

@@ -9,7 +9,6 @@ use tsinfra::plan::operation::Operation;
 use serde_json::Value;
 use tsinfra::desired::unattended::{cron_job_key, role, stored_stack};
 use tsinfra::k8s::object::ObjectKey;
-use tsinfra::plan::PlanPurpose;
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::unattended::{Notifier, UnattendedReport, UnattendedRun};
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};

@@ -32,6 +32,8 @@ pub struct RunEntry {
     pub actor: String,
     /// The command without its options, such as `apply` or `backup nightly`.
     pub command: String,
+    /// `None` in an entry that a release with format 1.0 has saved. Use [`Self::command_kind`].
+    pub kind: Option<CommandKind>,
     /// The kind of work, if the run was unattended.
     pub repair: Option<Repair>,
     /// The maintenance window that the run had to keep to.
@@ -47,6 +49,39 @@ pub struct RunEntry {
     pub steps: usize,
     /// The compressed plan. `None` if the run had no plan, or if newer plans have displaced it.
     pub plan: Option<String>,
+}
+
+impl RunEntry {
+    pub fn command_kind(&self) -> CommandKind {
+        self.kind.unwrap_or_else(|| CommandKind::from_command_line(&self.command))
+    }
+}
+
+/// The subcommand of a run, if a later run or a message depends on it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CommandKind {
+    Apply,
+    Replace,
+    Stop,
+    Eject,
+    Backup,
+    #[serde(rename = "backups")]
+    ListBackups,
+    Restore,
+    Drill,
+    Pause,
+    Resume,
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+impl CommandKind {
+    /// Finds the kind of a command that an earlier format stored only as text.
+    pub fn from_command_line(command: &str) -> Self {
+        serde_json::from_value(command.split(' ').next().into()).unwrap_or_default()
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,7 +11,7 @@ use crate::sealed::{
 };
 
 /// The format version of the history and of the control record, which follows the same rules as that of the state.
-pub const RECORD_FORMAT: Format = Format { major: 1, minor: 0 };
+pub const RECORD_FORMAT: Format = Format { major: 1, minor: 1 };
 
 pub trait ClusterRecord: Default + Serialize + DeserializeOwned {
     /// The last part of the ConfigMap's name.

@@ -1,16 +1,15 @@
 //! The cost of a plan: restarts, downtime, duration, and the first step that cannot be undone.
 
+use db_engine::cluster::version_numbers;
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::cluster::version_numbers;
 use db_engine::database_change::DatabaseCondition;
 use serde::Serialize;
 
+use super::Plan;
 use super::effect::StepEffect;
 use super::step::{Action, Step, StepId, Until};
-use super::{Change, FieldChange, Plan};
 use crate::k8s::object::ObjectKey;
-use crate::names;
 
 /// The typical time of a member's start or restart, in seconds. Real IoTDB pods took 31 to 162 s.
 const RESTART_SECONDS: u64 = 60;
@@ -84,7 +83,7 @@ impl Plan {
             }
             if impact.irreversible.is_none() {
                 let found = |reason| Irreversible { step: id.clone(), number: index + 1, reason };
-                impact.irreversible = why_irreversible(&self.changes, step).map(found);
+                impact.irreversible = why_irreversible(step).map(found);
             }
             impact.effects.extend(effects);
         }
@@ -111,19 +110,10 @@ impl Plan {
 }
 
 /// Returns why a step cannot be undone, or `None` if it can.
-pub fn why_irreversible(
-    changes: &BTreeMap<ObjectKey, Change>,
-    step: &Step,
-) -> Option<&'static str> {
-    let is_upgraded = || {
-        let change = changes.get(&names::set_of_pod(step.action.object()?)?)?;
-        change.fields.iter().any(is_upgrade).then_some(())
-    };
+pub fn why_irreversible(step: &Step) -> Option<&'static str> {
     match (&step.action, &step.until) {
         _ if step.has_effect(StepEffect::DeletesData) => Some("it deletes data"),
-        _ if step.has_effect(StepEffect::RestartsMember) && is_upgraded().is_some() => {
-            Some("an older release may not read the data afterwards")
-        }
+        _ if step.upgrades => Some("an older release may not read the data afterwards"),
         _ if step.removes_failed_member() => {
             Some("the failed member cannot rejoin, and its unreplicated rows are lost")
         }
@@ -135,14 +125,13 @@ pub fn why_irreversible(
     }
 }
 
-/// Returns whether the change raises the version in an image tag.
-fn is_upgrade(field: &FieldChange) -> bool {
-    let version = |image: &Option<serde_json::Value>| {
-        let (_, tag) = image.as_ref()?.as_str()?.split('@').next()?.rsplit_once(':')?;
+/// Returns whether the tag of the image `new` has a higher version than that of `old`.
+pub fn is_newer_image(old: &str, new: &str) -> bool {
+    let version = |image: &str| {
+        let (_, tag) = image.split('@').next()?.rsplit_once(':')?;
         Some(version_numbers(tag.trim_start_matches('v')))
     };
-    field.path.ends_with(".image")
-        && version(&field.before).zip(version(&field.after)).is_some_and(|(old, new)| new > old)
+    version(old).zip(version(new)).is_some_and(|(old, new)| new > old)
 }
 
 fn typical_seconds(step: &Step) -> u64 {

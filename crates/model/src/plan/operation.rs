@@ -1,5 +1,6 @@
 //! The operation that a command requests from the planner.
 
+use crate::inventory::history::CommandKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::k8s::object::ObjectKey;
@@ -99,6 +100,28 @@ impl Operation {
             | Self::Backup { .. }
             | Self::Drill { .. }
             | Self::Expand(_) => PlanPurpose::Apply,
+        }
+    }
+
+    pub fn command_kind(&self) -> CommandKind {
+        match self {
+            Self::Apply | Self::Refresh | Self::Expand(_) => CommandKind::Apply,
+            Self::Replace { .. } | Self::FinishReplacement => CommandKind::Replace,
+            Self::Maintenance { task: Maintenance::Stop(_), .. } => CommandKind::Stop,
+            Self::Eject { .. } => CommandKind::Eject,
+            Self::Backup { request, .. } => match request {
+                BackupRequest::Create(_) => CommandKind::Backup,
+                BackupRequest::List(_) => CommandKind::ListBackups,
+                BackupRequest::Restore { .. } => CommandKind::Restore,
+                BackupRequest::Record { .. } => CommandKind::Drill,
+            },
+            Self::Drill { .. } | Self::EndDrill { .. } => CommandKind::Drill,
+            Self::Destroy
+            | Self::Adopt
+            | Self::Forget
+            | Self::Restart { .. }
+            | Self::Repair { .. }
+            | Self::Maintenance { .. } => CommandKind::Other,
         }
     }
 

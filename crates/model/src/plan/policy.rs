@@ -97,7 +97,8 @@ impl Policy {
 impl Plan {
     /// Returns the kind of repair that a step belongs to, if any.
     pub fn repair_of(&self, id: &StepId) -> Option<Repair> {
-        self.repairs.get(id).copied().or_else(|| backup_kind(self.steps.get(id)?))
+        let step = self.steps.get(id)?;
+        step.repair.or_else(|| backup_kind(step))
     }
 }
 

@@ -4,10 +4,19 @@ use super::graph::DependencyCycle;
 use super::step::Action;
 use super::{PLAN_FORMAT, Plan};
 use crate::inventory::compression;
+use crate::inventory::history::CommandKind;
+use crate::names;
+use crate::plan::FieldChange;
+use crate::plan::effect::StepEffect;
+use crate::plan::impact::is_newer_image;
+use crate::plan::operation::Operation;
+use crate::plan::step::StepId;
 use crate::sealed::{
     Format, SealError, {self},
 };
+use crate::stack::Repair;
 use crate::wording::escape_untrusted_json;
+use std::collections::BTreeMap;
 
 /// The reason why a file is not a plan that this version can apply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,6 +64,7 @@ pub fn read(bytes: &[u8]) -> Result<Plan, SavedPlanError> {
     }
     let by = opened.value["basis"]["tsinfra"].as_str().unwrap_or("?");
     let by = by.to_owned();
+    let repairs = serde_json::from_value(opened.value["repairs"].clone()).unwrap_or_default();
     let mut plan: Plan =
         serde_json::from_value(opened.value).map_err(|error| SavedPlanError::Unsupported {
             by,
@@ -64,6 +74,9 @@ pub fn read(bytes: &[u8]) -> Result<Plan, SavedPlanError> {
     plan.order().map_err(SavedPlanError::DependencyCycle)?;
     if opened.format < TYPED_PLACEHOLDERS {
         restore_placeholders(&mut plan);
+    }
+    if opened.format < STEP_PURPOSES {
+        restore_purposes(&mut plan, &repairs);
     }
     plan.redact();
     Ok(plan)
@@ -99,5 +112,29 @@ fn restore_placeholders(plan: &mut Plan) {
             let is_member = |it: &str| it.starts_with(&database.cluster) && it.contains(&domain);
             *statement = statement.with_legacy_placeholders(is_member);
         }
+    }
+}
+
+/// The first saved-plan format version that stores the purpose of the plan and of each step.
+const STEP_PURPOSES: Format = Format { major: 1, minor: 18 };
+
+/// Earlier formats list the repairs beside the steps, and show an upgrade only as a changed field.
+fn restore_purposes(plan: &mut Plan, repairs: &BTreeMap<StepId, Repair>) {
+    plan.command_kind = match (&plan.requested_by, &plan.replaces) {
+        (Some(command), _) => CommandKind::from_command_line(command),
+        (None, Some(_)) => CommandKind::Replace,
+        (None, None) => Operation::from(plan.purpose).command_kind(),
+    };
+    let is_upgrade = |field: &FieldChange| {
+        let [before, after] = [&field.before, &field.after].map(|image| image.as_ref()?.as_str());
+        field.path.ends_with(".image")
+            && before.zip(after).is_some_and(|(old, new)| is_newer_image(old, new))
+    };
+    for (id, step) in &mut plan.steps {
+        let set = step.action.object().and_then(names::set_of_pod);
+        let change = set.and_then(|set| plan.changes.get(&set));
+        step.repair = repairs.get(id).copied();
+        step.upgrades = step.has_effect(StepEffect::RestartsMember)
+            && change.is_some_and(|change| change.fields.iter().any(is_upgrade));
     }
 }

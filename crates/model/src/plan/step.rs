@@ -6,6 +6,7 @@ mod name;
 mod replicas;
 mod until;
 
+use crate::stack::Repair;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -67,6 +68,13 @@ pub struct Step {
     pub risk: Risk,
     /// The bytes of storage that the step deletes, measured by PVC size.
     pub bytes: u64,
+    /// The kind of repair that the step belongs to, if it repairs the stack as it was last applied.
+    /// Every other step counts as a change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repair: Option<Repair>,
+    /// True if the step restarts a member with a newer release, which may convert its data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub upgrades: bool,
 }
 
 impl Step {
@@ -122,6 +130,8 @@ impl Step {
             timeout_seconds,
             risk: Risk::None,
             bytes: 0,
+            repair: None,
+            upgrades: false,
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use tsinfra_model::observed::DatabaseScope;
 use tsinfra_model::plan::drift::StateUpdate;
+use tsinfra_model::stack::Repair;
 
 use db_engine::database_change::DatabaseCondition;
 use tsinfra_model::inventory::Inventory;
@@ -28,6 +29,10 @@ pub struct PlanDraft {
     /// Steps that migrate region groups, by cluster.
     pub moves: BTreeMap<String, BTreeSet<StepId>>,
     pub impacts: Vec<RegionImpact>,
+    /// The objects whose only change is a renewal of certificates.
+    pub renewals: BTreeSet<ObjectKey>,
+    /// The repair that new steps belong to. See [`Self::as_repair`].
+    repair: Option<Repair>,
     /// The name of the failed member that the plan replaces, if any.
     pub replaces: Option<String>,
     /// See [`Plan::missing`]. An apply finds these members in its finished plan instead.
@@ -70,8 +75,19 @@ impl PlanDraft {
         self.add_step(id, step)
     }
 
-    pub fn add_step(&mut self, id: impl Into<StepId>, step: Step) -> StepId {
+    /// Creates every step that `add` adds as a part of `repair`. Waits belong to no repair.
+    pub fn as_repair<T>(&mut self, repair: Option<Repair>, add: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = std::mem::replace(&mut self.repair, repair);
+        let added = add(self);
+        self.repair = outer;
+        added
+    }
+
+    pub fn add_step(&mut self, id: impl Into<StepId>, mut step: Step) -> StepId {
         let id = id.into();
+        if !step.is_passive() {
+            step.repair = step.repair.or(self.repair);
+        }
         if let Until::Database { cluster, fact: DatabaseCondition::ReplicasOn { .. } } = &step.until
         {
             self.moves.entry(cluster.clone()).or_default().insert(id.clone());
@@ -108,7 +124,7 @@ impl PlanDraft {
             conflicts: self.findings.conflicts.into_iter().collect(),
             impacts: self.impacts,
             notes: self.findings.notes,
-            repairs: BTreeMap::new(),
+            command_kind: input.operation.command_kind(),
             missing: self.missing,
             conclusions: self.conclusions,
             inventory,

@@ -107,6 +107,10 @@ impl DraftSteps {
         self.steps.get_key_value(id).or_else(|| self.fallbacks.get_key_value(id))
     }
 
+    pub fn get(&self, id: &StepId) -> Option<&Step> {
+        self.entry(id).map(|(_, (step, _))| step)
+    }
+
     pub fn contains(&self, id: &StepId) -> bool {
         self.entry(id).is_some()
     }

@@ -1,6 +1,7 @@
 //! Builds the steps of a plan and their dependencies.
 
 pub mod backup;
+pub mod repairs;
 pub mod waits;
 pub mod stateful_set;
 pub mod provision;

@@ -4,6 +4,7 @@
 //! changed field.
 
 use std::fmt::Write as _;
+use tsinfra_model::inventory::history::CommandKind;
 
 use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
@@ -133,14 +134,16 @@ pub fn not_running_note(missing: &[String]) -> String {
 /// Returns the plan's heading, without the final colon.
 pub(super) fn heading(plan: &Plan) -> String {
     // A refused command has no steps.
-    let command = plan.requested_by.as_deref().and_then(|it| it.split(' ').next());
+    let command = plan.command_kind;
     let what = match plan.purpose {
-        _ if command == Some("eject") => "eject stack".to_owned(),
-        _ if command == Some("restore") => "restore a database of stack".to_owned(),
+        _ if command == CommandKind::Eject => "eject stack".to_owned(),
+        _ if command == CommandKind::Restore => "restore a database of stack".to_owned(),
         _ if plan.backup_actions().any(|(_, it)| it.task == BackupTask::Check) => {
             "verify a backup of stack".to_owned()
         }
-        _ if plan.is_backup_command() || command == Some("backup") => "back up stack".to_owned(),
+        _ if plan.is_backup_command() || command == CommandKind::Backup => {
+            "back up stack".to_owned()
+        }
         PlanPurpose::Apply | PlanPurpose::Destroy | PlanPurpose::Refresh => {
             format!("{} stack", plan.purpose.command())
         }

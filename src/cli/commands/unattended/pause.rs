@@ -1,5 +1,6 @@
 //! `tsinfra pause` and `resume`: switch a stack's unattended runs off and on.
 
+use crate::inventory::history::CommandKind;
 use clap::Args;
 use serde_json::json;
 
@@ -139,7 +140,8 @@ fn switch(
         .block_on(records.update(change))
         .map_err(CommandError::without_help)?
         .ok_or_else(missing)?;
-    let journal = RunJournal::new(records, &actor, command, None);
+    let kind = if reason.is_some() { CommandKind::Pause } else { CommandKind::Resume };
+    let journal = RunJournal::new(records, &actor, kind, command, None);
     runtime.block_on(journal.begin());
     if let Err(why) =
         runtime.block_on(journal.end(&ReconcileEnd::Complete, reason.unwrap_or_default()))

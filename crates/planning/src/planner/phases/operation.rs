@@ -1,5 +1,6 @@
 //! Chooses the steps that each operation contributes to a plan.
 
+use crate::planner::steps::repairs;
 use std::collections::BTreeSet;
 
 use tsinfra_model::plan::PlanPurpose;
@@ -67,6 +68,7 @@ fn converge(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     }
     let (changes, found) = rules::before_steps(input);
     plan.covers_stack = true;
+    plan.renewals = repairs::renewals(input, &changes);
     plan.changes.extend(changes);
     plan.findings.merge(found);
     apply(input, plan);

@@ -1,5 +1,6 @@
 //! Decides whether each pool is scaled in, started, updated or recovered, and adds the steps that create and update objects.
 
+use crate::planner::steps::repairs;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -188,6 +189,10 @@ fn add_change_step(
     let first = orphaned.first().map(|(_, pod)| &*pod.value);
     let manifest = recreate_set::with_restart_annotation(first, object.manifest.clone());
     let because = change.reason.clone();
+    let repair = match change.operation {
+        ChangeOperation::Create => repairs::of_creation(input, plan, key),
+        _ => repairs::of_update(input, plan, key, &manifest),
+    };
     let (id, verb, action, expects) = match (change.operation, live) {
         (ChangeOperation::Create, _) => (
             create_id(key),
@@ -225,7 +230,7 @@ fn add_change_step(
         expects.extend(ready.map(|object| Expect::Ready { object }));
         expects.extend(database::expect_still_unready(input, key));
     }
-    let bytes = 0;
-    let step = Step { action, title, because, expects, after, until, timeout_seconds, risk, bytes };
+    let step = Step::immediate(action, title, because, after, timeout_seconds);
+    let step = Step { expects, until, risk, repair, ..step };
     Some(stateful_set::add_step(input, plan, (key, id), step))
 }

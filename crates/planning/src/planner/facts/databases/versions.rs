@@ -3,9 +3,13 @@
 use db_engine::cluster::version_numbers;
 use db_engine::drivers::driver;
 use db_engine::engine::Topology;
+use std::collections::BTreeMap;
+use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::Change;
+use tsinfra_model::plan::impact::is_newer_image;
 use tsinfra_model::stack::Cluster;
 
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
@@ -100,6 +104,25 @@ pub fn images<'a>(
         let same = pod.as_pod().containers().find(|one| one.name() == member.name())?;
         same.image().zip(member.image())
     })
+}
+
+/// True if a change gives a container of an existing StatefulSet a newer image.
+pub fn upgrades(
+    input: &PlanInput<'_>,
+    changes: &BTreeMap<ObjectKey, Change>,
+    set: &ObjectKey,
+) -> bool {
+    let Some((live, desired)) = input.observed.objects.get(set).zip(input.desired.objects.get(set))
+    else {
+        return false;
+    };
+    let (live, desired) = (live.as_set().template(), StatefulSetView(&desired.manifest).template());
+    changes.contains_key(set)
+        && desired.containers().any(|new| {
+            let old =
+                live.containers().find(|old| old.name() == new.name()).and_then(|old| old.image());
+            old.zip(new.image()).is_some_and(|(old, new)| is_newer_image(old, new))
+        })
 }
 
 /// Returns the newest version that any member of a cluster has started, and so may have written its data with.

@@ -36,7 +36,8 @@ pub fn needs_node_list(
                 .clusters
                 .values()
                 .any(|it| regions::separation::movable_replicas(observed, it).is_some())
-            || !regions::clusters_needing_replica_map(stack, desired, observed).is_empty())
+            || !regions::clusters_needing_replica_map(stack, operation, desired, observed)
+                .is_empty())
 }
 
 /// Warns about pools whose new pods are too large for every eligible node.

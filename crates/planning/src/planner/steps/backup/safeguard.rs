@@ -146,9 +146,7 @@ fn by_cluster<'a>(input: &PlanInput<'a>, plan: &PlanDraft) -> BTreeMap<&'a str, 
         let steps = all.entry(cluster).or_default();
         steps.acting.push(id.clone());
         // An expansion cannot be undone either, but it puts no data at risk, and a full disk must not wait for a backup.
-        if why_irreversible(&plan.changes, step).is_some()
-            && !matches!(step.action, Action::Expand { .. })
-        {
+        if why_irreversible(step).is_some() && !matches!(step.action, Action::Expand { .. }) {
             steps.at_risk.insert(object.clone());
             steps.deletes |= !step.has_effect(StepEffect::RestartsMember);
         }

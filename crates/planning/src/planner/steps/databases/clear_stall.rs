@@ -1,6 +1,7 @@
 //! Clears stalled replication: one step lowers the size of WAL files for a moment, and the next step restores it.
 
 use std::collections::BTreeSet;
+use tsinfra_model::stack::Repair;
 
 use db_engine::drivers::driver;
 use db_engine::engine::{Topology, host};
@@ -66,7 +67,8 @@ pub fn steps(
                 }
                 (Phase::Restore, None) => (StepName::ResetWal(name), step.until.clone()),
             };
-            ids.push(plan.add_step(id, Step { expects: Vec::new(), until, ..step }));
+            let repair = Some(Repair::RestartStuck);
+            ids.push(plan.add_step(id, Step { expects: Vec::new(), until, repair, ..step }));
         }
     }
     Some(ids)

@@ -35,10 +35,20 @@ pub fn steps(
     let is_first = |id: &&StepId| !plan.steps.dependencies(id).any(|it| moves.contains(it));
     let before = moves.iter().filter(is_first).flat_map(|id| plan.steps.dependencies(id));
     let before = before.cloned().map(StepId::if_planned).collect();
-    add_limit_step(input, plan, scope, (first.clone(), limit.map(|it| it.bytes())), before);
-    if limit.is_some() {
-        add_limit_step(input, plan, scope, (reset, None), moves.clone());
-    }
+    // The limit has the purpose of the moves.
+    let repair = moves.first().and_then(|id| plan.steps.get(id)?.repair);
+    plan.as_repair(repair, |plan| {
+        add_limit_step(
+            input,
+            plan,
+            scope,
+            (first.clone(), limit.map(|speed| speed.bytes())),
+            before,
+        );
+        if limit.is_some() {
+            add_limit_step(input, plan, scope, (reset, None), moves.clone());
+        }
+    });
     Some(first.if_planned())
 }
 

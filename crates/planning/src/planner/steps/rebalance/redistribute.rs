@@ -1,6 +1,7 @@
 //! Plans region moves and reports their impact during scale-out and scale-in.
 
 use std::collections::BTreeSet;
+use tsinfra_model::stack::Repair;
 
 use db_engine::cluster::ScaleOut;
 use db_engine::drivers::driver;
@@ -123,7 +124,9 @@ fn separate(plan: &mut PlanDraft, cluster: &DesiredCluster, context: &RegionCont
     for (index, one) in moving.moves.iter_mut().enumerate() {
         one.because = separate_replicas::reason(context, &moves, index);
     }
-    let impact = add_moves(plan, cluster, context, &moves, moving);
+    let impact = plan.as_repair(Some(Repair::SeparateReplicas), |plan| {
+        add_moves(plan, cluster, context, &moves, moving)
+    });
     plan.impacts.push(RegionImpact { separates: true, ..impact });
     true
 }

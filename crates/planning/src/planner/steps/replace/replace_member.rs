@@ -3,6 +3,7 @@
 //!
 //! Only the user can declare the loss permanent, with `tsinfra replace`, which gives consent for the pod.
 
+use crate::planner::steps::repairs;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -96,7 +97,7 @@ impl<'a> MemberReplacement<'a> {
 
     /// Force-removes the member, and deletes its PVCs and pod. Returns the last steps.
     pub fn remove_member(&self, input: &PlanInput<'_>, plan: &mut PlanDraft) -> BTreeSet<StepId> {
-        let Self { failed, work, .. } = self;
+        let failed = &self.failed;
         plan.replaces = Some(failed.pod.name.clone());
         plan.findings.merge(failed_members::refuse_concurrent_changes(
             input,
@@ -104,6 +105,12 @@ impl<'a> MemberReplacement<'a> {
             failed,
         ));
         require_running_seed(input, plan, failed);
+        let repair = repairs::of_replacement(input, plan, &failed.pod);
+        plan.as_repair(repair, |plan| self.removal_steps(input, plan))
+    }
+
+    fn removal_steps(&self, input: &PlanInput<'_>, plan: &mut PlanDraft) -> BTreeSet<StepId> {
+        let Self { failed, work, .. } = self;
         let mut before = prerequisite_steps(input, plan, failed, &self.new_volumes);
         before.extend(mark_claims(plan, work, "true", &BTreeSet::new()));
         let mut after = force_removal(input, plan, (failed, work), before);

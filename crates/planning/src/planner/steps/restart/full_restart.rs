@@ -50,6 +50,7 @@ pub fn restart_all(
     } else {
         "members on the old and new versions cannot communicate"
     };
+    let upgrades = versions::upgrades(input, &plan.changes, &pool.stateful_set);
     let mut restarted = BTreeSet::new();
     for (key, pod) in pods {
         let expects =
@@ -58,7 +59,7 @@ pub fn restart_all(
         let (action, until) = recreate_pod(&pool.stateful_set, (key, pod));
         let step =
             Step::immediate(action, title, because, after.clone(), pool.ready_within_seconds);
-        plan.add_step(delete_id(key), Step { expects, until, risk: Risk::Stops, ..step });
+        plan.add_step(delete_id(key), Step { expects, until, risk: Risk::Stops, upgrades, ..step });
         restarted.insert(delete_id(key));
     }
     let because = "all members must run the new pod template";

@@ -1,6 +1,8 @@
 //! Transfers leadership before the leader's pod is deleted, unless the pod delays its own shutdown. An election while a voter's
 //! DNS name does not resolve never completes, and the database stops responding.
 
+use crate::planner::facts::databases::versions;
+use crate::planner::steps::repairs;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
@@ -84,7 +86,12 @@ pub fn steps(
     let base = Step::immediate(action, title, because, before, timeout);
     let expects = vec![others_running, Expect::Ready { object }];
     let until = Until::Database { cluster, fact: condition };
-    let id = plan.add_step(StepName::TransferLeadership(key), Step { expects, until, ..base });
+    let repair = repairs::of_restart(input, plan, pool, pod);
+    let upgrades = versions::upgrades(input, &plan.changes, &pool.stateful_set);
+    let id = plan.add_step(
+        StepName::TransferLeadership(key),
+        Step { expects, until, repair, upgrades, ..base },
+    );
     // A skipped transfer restarts nothing, so any start time is acceptable.
     let until = Until::Restarted { object: key.clone(), uid: pod.uid().to_owned(), since: None };
     let title = format!("wait for {} {} to be ready", pool.title, key.name);

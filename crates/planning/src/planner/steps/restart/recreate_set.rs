@@ -9,6 +9,7 @@
 //! the meantime would be re-created with fewer replicas than pods. The dry run uses the old size, because Kubernetes would reject
 //! the new size without validating the rest.
 
+use crate::planner::steps::repairs;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
@@ -92,7 +93,8 @@ pub fn steps(
     let action = Action::Create { object: key.clone(), manifest };
     let title = format!("re-create {key} {} and adopt its running pods", texts.title_suffix);
     let step = Step::immediate(action, title, texts.create_reason, after, timeout);
-    let step = Step { expects: vec![Expect::Gone { object: key.clone() }], until, ..step };
+    let repair = repairs::of_creation(input, plan, key);
+    let step = Step { expects: vec![Expect::Gone { object: key.clone() }], until, repair, ..step };
     stateful_set::add_step(input, plan, (key, create_id(key)), step)
 }
 

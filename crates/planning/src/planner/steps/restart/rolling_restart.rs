@@ -4,6 +4,7 @@
 //! Kubernetes would continue as soon as a pod is Ready, when its regions may not be running or may have no leader. The trade-off
 //! is that a manual edit of a StatefulSet does not restart any pod.
 
+use crate::planner::steps::repairs;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -167,8 +168,11 @@ impl<'a> RollingRestart<'a> {
                 &address,
             );
             let mut step = restart_step((cluster, pool), old_pod, (address, member), why, before);
+            step.upgrades = versions::upgrades(input, &plan.changes, &pool.stateful_set);
             if causes_downtime {
                 step.risk = Risk::Stops;
+            } else {
+                step.repair = repairs::of_restart(input, plan, pool, old_pod.1);
             }
             before = [plan.add_step(delete_id(old_pod.0), step)].into();
         }
@@ -241,7 +245,9 @@ pub fn restart_broken(
         let (action, until) = recreate_pod(&pool.stateful_set, (key, pod));
         let step = Step::immediate(action, title, why, before.clone(), STOP_TIMEOUT_SECONDS_MIN);
         let expects = vec![expect, Expect::Present { object: pool.stateful_set.clone() }];
-        let step = Step { expects, until, risk: Risk::Restarts, ..step };
+        let repair = repairs::of_recovery(input, plan, pool, pod);
+        let upgrades = versions::upgrades(input, &plan.changes, &pool.stateful_set);
+        let step = Step { expects, until, risk: Risk::Restarts, repair, upgrades, ..step };
         plan.add_step(delete_id(key), step);
     }
     if broken.is_empty() { before } else { broken.iter().map(|(key, _)| delete_id(key)).collect() }
@@ -292,6 +298,8 @@ pub fn restart_step(
         timeout_seconds: pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS,
         risk: Risk::Restarts,
         bytes: 0,
+        repair: None,
+        upgrades: false,
     }
 }
 

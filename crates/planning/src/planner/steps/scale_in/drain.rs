@@ -231,6 +231,8 @@ pub fn drain(
             Some(_) => Risk::None,
         },
         bytes: 0,
+        repair: None,
+        upgrades: false,
     };
     if !plan.steps.contains(&step_id) {
         plan.add_step(step_id.clone(), step);

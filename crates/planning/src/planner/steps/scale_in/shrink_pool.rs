@@ -1,6 +1,7 @@
 //! Scale-in, one member at a time from the highest ordinal. Each member is drained and removed from the database, then the
 //! StatefulSet is scaled down, then the member's PVCs are deleted (safety rules 2, 6 and 7).
 
+use crate::planner::steps::repairs;
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
@@ -96,12 +97,17 @@ fn shrink(
     let members = count(ordinal as usize, "member");
     let force = change.fields.iter().any(|field| field.drifted_by.is_some());
     let uid = live.uid().to_owned();
+    let repair = repairs::of_update(input, plan, set, &manifest);
     let action = Action::Update { object: set.clone(), uid, digest, manifest, force };
     let title = format!("scale {set} down to {members} (stops {})", departing.pod.name);
     let until = shrinking.scale_down_condition(input, (ordinal, departing), true);
     let timeout = durations::ready_seconds(shrinking.desired);
-    let step =
-        Step { expects, until, ..Step::immediate(action, title, &change.reason, after, timeout) };
+    let step = Step {
+        expects,
+        until,
+        repair,
+        ..Step::immediate(action, title, &change.reason, after, timeout)
+    };
     if is_last {
         stateful_set::add_step(input, plan, (set, update_id(set)), step)
     } else {

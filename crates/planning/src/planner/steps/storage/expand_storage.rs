@@ -5,6 +5,7 @@
 //! is needed: a StatefulSet or PVC with the old size shows that the expansion is incomplete.
 
 use std::collections::{BTreeMap, BTreeSet};
+use tsinfra_model::stack::Repair;
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::rule::Rule;
@@ -56,7 +57,9 @@ pub fn requested(input: &PlanInput<'_>, plan: &mut PlanDraft, sizes: &BTreeMap<O
         }
         let because = "its volume is filling up";
         plan.changes.insert(claim.key.clone(), claim_expansion::change(&claim, because));
-        add_step(plan, &claim, because, BTreeSet::new());
+        plan.as_repair(Some(Repair::ExpandVolumes), |plan| {
+            add_step(plan, &claim, because, BTreeSet::new())
+        });
     }
 }
 

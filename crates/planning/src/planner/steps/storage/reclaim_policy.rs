@@ -2,7 +2,9 @@
 //!
 //! The StorageClass comes last. Until then it differs from the tier, so the next plan continues an interrupted change.
 
+use crate::planner::steps::repairs;
 use std::collections::{BTreeMap, BTreeSet};
+use tsinfra_model::names;
 
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_TIER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
@@ -101,7 +103,15 @@ fn patch_volume(
         input.stack.tier_address(&tier.name),
         to.to_lowercase()
     );
-    let step = Step::immediate(action, title, &because, BTreeSet::new(), API_TIMEOUT_SECONDS);
+    // The replacement of a member needs its volume to be kept.
+    let owner = input.stack.names.owner_of_claim(key).filter(|_| tier.reclaim == Reclaim::Retain);
+    let repair = owner.and_then(|(set, ordinal)| {
+        repairs::of_replacement(input, plan, &names::pod(&set, ordinal))
+    });
+    let step = Step {
+        repair,
+        ..Step::immediate(action, title, &because, BTreeSet::new(), API_TIMEOUT_SECONDS)
+    };
     let field = FieldChange {
         path: ".spec.persistentVolumeReclaimPolicy".to_owned(),
         before: Some(from.into()),

@@ -100,6 +100,8 @@ impl Purge {
             timeout_seconds: VOLUME_DELETE_TIMEOUT_SECONDS,
             risk: Risk::Deletes,
             bytes,
+            repair: None,
+            upgrades: false,
         };
         plan.add_step(id, step);
     }

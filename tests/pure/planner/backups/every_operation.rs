@@ -1,0 +1,198 @@
+//! Runs every operation against every safeguard of the planner.
+
+use std::collections::BTreeSet;
+
+use tsinfra::plan::graph::StepGraph;
+use tsinfra::plan::impact::why_irreversible;
+use tsinfra::plan::operation::Maintenance;
+use tsinfra::plan::rule::Rule;
+use tsinfra::plan::step::{Step, StepId};
+use tsinfra::stack::DatabaseRestore;
+
+use super::super::injected_faults::within;
+use super::*;
+
+const OVERWRITE: &str = "cluster.history.database.load1.overwrite";
+
+/// A cluster with one backup, whose member `history-data-1` crashed and left replication stalled.
+struct Scene {
+    world: Sandbox,
+    stack: Stack,
+    backup_id: String,
+}
+
+impl Scene {
+    fn new() -> Self {
+        let text = CSI.replace(VERSION, &format!("{VERSION}\ndurability = \"async\""));
+        let stack = stack(&with_backup(&text, "before_risky_steps = true"));
+        let world = running(&stack);
+        let backup_id = back_up(&world, &stack);
+        let crashed = within(Kind::Pod, "history-data-1");
+        world.modify_cluster(|cluster| cluster.crash(&crashed, Duration::from_secs(600)));
+        rest(&world, 660);
+        Self { world, stack, backup_id }
+    }
+
+    fn restore(&self, id: Option<String>) -> Task {
+        let database = "load1".to_owned();
+        let part = DatabaseRestore { target: database.clone(), database, from: None, to: None };
+        let source = Box::new(self.stack.backups["nightly"].source(&self.stack.name, id));
+        requested(
+            &self.stack,
+            BackupRequest::Restore { cluster: "history".to_owned(), source, part },
+        )
+    }
+
+    fn tasks(&self) -> Vec<Task> {
+        let Self { world, stack, .. } = self;
+        let task = |operation| Task::new(stack, Ok(operation));
+        let (command, nightly) = ("COMMAND STACK".to_owned(), vec!["nightly".to_owned()]);
+        let mut upgraded = stack.clone();
+        upgraded.clusters.get_mut("history").unwrap().version = "2.0.12".to_owned();
+        let claim = within(Kind::PersistentVolumeClaim, "data-history-data-0");
+        let (backup, id) = ("nightly".to_owned(), self.backup_id.clone());
+        vec![
+            Task::new(&upgraded, Ok(Operation::Apply)),
+            task(Operation::Destroy),
+            task(Operation::Refresh),
+            task(Operation::Adopt),
+            task(Operation::Forget),
+            task(Operation::Eject { command: command.clone() }),
+            Task::restart(world, stack, None),
+            Task::repair(world, stack, None),
+            Task::replace(world, stack, "history-data-1"),
+            task(Operation::FinishReplacement),
+            Task::stop(stack, None),
+            Task::start(stack),
+            Task::vacate(world, stack, "worker-1"),
+            requested(stack, BackupRequest::Create(nightly.clone())),
+            requested(stack, BackupRequest::List(nightly)),
+            self.restore(Some(id.clone())),
+            requested(stack, BackupRequest::Record { backup, id, seconds: 1 }),
+            task(Operation::Drill { command: command.clone() }),
+            task(Operation::EndDrill { command }),
+            task(Operation::Expand([(claim, "30Gi".to_owned())].into())),
+        ]
+    }
+
+    fn plans(&self, consents: &[&str]) -> Vec<(String, Plan)> {
+        let consents: Vec<String> = consents.iter().map(ToString::to_string).collect();
+        let plan = |task: Task| {
+            (
+                format!("{:?}", task.operation),
+                plan_for(&self.world, &task, PlanPurpose::Apply, &consents),
+            )
+        };
+        self.tasks().into_iter().map(plan).collect()
+    }
+}
+
+/// A new operation does not compile until it has a number here, and then fails until it is tested.
+fn number(operation: &Operation) -> usize {
+    match operation {
+        Operation::Apply => 0,
+        Operation::Destroy => 1,
+        Operation::Refresh => 2,
+        Operation::Adopt => 3,
+        Operation::Forget => 4,
+        Operation::Eject { .. } => 5,
+        Operation::Restart { .. } => 6,
+        Operation::Repair { .. } => 7,
+        Operation::Replace { .. } => 8,
+        Operation::FinishReplacement => 9,
+        Operation::Maintenance { task: Maintenance::Stop(_), .. } => 10,
+        Operation::Maintenance { task: Maintenance::Start(_), .. } => 11,
+        Operation::Maintenance { task: Maintenance::Vacate(_), .. } => 12,
+        Operation::Backup { request: BackupRequest::Create(_), .. } => 13,
+        Operation::Backup { request: BackupRequest::List(_), .. } => 14,
+        Operation::Backup { request: BackupRequest::Restore { .. }, .. } => 15,
+        Operation::Backup { request: BackupRequest::Record { .. }, .. } => 16,
+        Operation::Drill { .. } => 17,
+        Operation::EndDrill { .. } => 18,
+        Operation::Expand(_) => 19,
+    }
+}
+
+/// Asserts that each protected step follows a protecting one. Returns whether any step is protected.
+fn assert_protected(
+    name: &str,
+    plan: &Plan,
+    is_protected: impl Fn(&Step) -> bool,
+    protects: impl Fn(&StepId, &Step) -> bool,
+) -> bool {
+    let graph = StepGraph::new(&plan.steps);
+    let protected: Vec<&StepId> =
+        plan.steps.keys().filter(|id| is_protected(&plan.steps[*id])).collect();
+    for id in &protected {
+        let earlier = graph.with_dependencies(&BTreeSet::from([(*id).clone()]));
+        assert!(earlier.iter().any(|id| protects(id, &plan.steps[id])), "{name}: {id}");
+    }
+    !protected.is_empty()
+}
+
+fn task_of(step: &Step) -> Option<&BackupTask> {
+    step.action.backup().map(|action| &action.task)
+}
+
+#[test]
+fn every_operation_passes_every_safeguard() {
+    let scene = Scene::new();
+    let numbers = scene.tasks().into_iter().map(|task| number(&task.operation));
+    assert!(numbers.eq(0..20));
+    let (mut backed_up, mut unstalled) = (0, 0);
+    for (name, plan) in scene.plans(&[OVERWRITE, "cluster.typo"]) {
+        let is_risky = |step: &Step| {
+            let is_exempt = matches!(step.action, Action::Expand { .. })
+                || matches!(task_of(step), Some(BackupTask::Expire { .. }));
+            why_irreversible(step).is_some() && !is_exempt
+        };
+        let commits = |_: &StepId, step: &Step| task_of(step) == Some(&BackupTask::Commit);
+        backed_up += usize::from(assert_protected(&name, &plan, is_risky, commits));
+
+        let clears_stall = |id: &StepId, step: &Step| step.clears_stall(id);
+        let waits = |step: &Step| step.waits_for_replicas() && step.repair.is_none();
+        unstalled += usize::from(assert_protected(&name, &plan, waits, clears_stall));
+
+        let state = &plan.inventory.clusters["history"];
+        assert_eq!(state.unclean_stops.len(), 1, "{name}");
+
+        // The refusal of a running member's replacement stands alone.
+        if plan.refusals.iter().all(|refusal| refusal.rule != Rule::Replace) {
+            let lowers_wal = plan.steps.iter().any(|(id, step)| step.clears_stall(id));
+            assert_eq!(state.is_wal_size_lowered, lowers_wal, "{name}");
+            let has_note = |words: &str| plan.notes.iter().any(|note| note.contains(words));
+            assert!(has_note("--consent cluster.typo has no effect"), "{name}");
+            let runs_restic = plan.backup_actions().next().is_some();
+            assert_eq!(has_note("The Jobs in this plan run"), runs_restic, "{name}");
+        }
+    }
+    assert!(backed_up >= 4 && unstalled >= 7, "{backed_up}, {unstalled}");
+}
+
+#[test]
+fn stalled_replication_blocks_no_backup() {
+    let scene = Scene::new();
+    let create = requested(&scene.stack, BackupRequest::Create(vec!["nightly".to_owned()]));
+    for task in [create, Task::new(&scene.stack, Ok(Operation::Destroy))] {
+        let world = Sandbox::from_snapshot(scene.world.snapshot());
+        complete(&world, &plan(&world, &task));
+        assert_eq!(listed(&world).len(), 2);
+    }
+}
+
+#[test]
+fn overwriting_restore_never_selects_its_own_safety_backup() {
+    let scene = Scene::new();
+    let (world, id, consents) = (&scene.world, &scene.backup_id, [OVERWRITE.to_owned()]);
+    let newest = plan_for(world, &scene.restore(None), PlanPurpose::Apply, &consents);
+    assert!(newest.refusals[0].help.contains(&format!("`--at {id}`")), "{:#?}", newest.refusals);
+
+    let named = plan_for(world, &scene.restore(Some(id.clone())), PlanPurpose::Apply, &consents);
+    assert!(named.notes.iter().all(|note| !note.contains("has no effect")), "{:#?}", named.notes);
+    assert!(
+        named.steps.values().all(|step| !matches!(task_of(step), Some(BackupTask::Expire { .. })))
+    );
+    complete(world, &named);
+    assert_eq!(listed(world).len(), 2);
+    assert_no_workers(world);
+}
