@@ -15,12 +15,8 @@ use db_engine::engine::{COPY_THE_DATA, EffectiveSetting, ForeignConfig, Topology
 
 use crate::backup::request::{DataRequest, DataResponse};
 use crate::k8s::object::{Kind, Labels, ObjectKey};
-use crate::observed::foreign::owners::{
-    PreviousOwner, {self},
-};
-use crate::observed::foreign::{
-    ForeignSet, VolumeLayout, {self},
-};
+use crate::observed::foreign::owners::{self, PreviousOwner};
+use crate::observed::foreign::{self, ForeignSet, VolumeLayout};
 use crate::observed::{DatabaseScope, ListRequest, Observed, ReadScope};
 use crate::stack::{Stack, Target};
 use crate::world::{ReadError, World};
@@ -116,9 +112,10 @@ pub async fn import(
     let mut cluster = candidates.pop().ok_or_else(unknown)?.into_cluster(&observed)?;
     cluster.effective = read_effective_settings(world, &cluster.database).await?;
     let (text, stack, omissions) = describe::stack(request, &cluster)?;
-    let objects = stack.clusters.values().flat_map(|it| foreign::objects(&stack, &observed, it));
+    let objects =
+        stack.clusters.values().flat_map(|cluster| foreign::objects(&stack, &observed, cluster));
     let previous = objects.flat_map(|(_, live)| PreviousOwner::of(live));
-    let consents = previous.map(|it| it.address()).collect();
+    let consents = previous.map(|owner| owner.address()).collect();
     Ok(Imported { findings: audit::findings(&cluster, &stack), text, stack, omissions, consents })
 }
 
@@ -137,7 +134,7 @@ async fn read_namespace(world: &dyn World, namespace: &str) -> Result<Observed, 
         .of_kind(Kind::PersistentVolumeClaim)
         .filter_map(|(_, claim)| claim.as_claim().class_name());
     let classes = classes
-        .filter(|it| !it.is_empty())
+        .filter(|class| !class.is_empty())
         .map(|name| ObjectKey::cluster_scoped(Kind::StorageClass, name));
     let gets: BTreeSet<ObjectKey> = maps.chain(classes).collect();
     let more = world
@@ -159,7 +156,7 @@ async fn read_effective_settings(
     };
     match world.access_data(&DataRequest::Query(database, &statement)).await.map_err(failed)? {
         DataResponse::Query(answer) => {
-            engine.read_effective_settings(&answer).map_err(|it| failed(it.to_string()))
+            engine.read_effective_settings(&answer).map_err(|error| failed(error.to_string()))
         }
         _ => Err(failed("unexpected response".to_owned())),
     }

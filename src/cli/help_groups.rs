@@ -33,12 +33,15 @@ pub(super) fn with_groups(command: Command) -> Command {
             names.iter().filter_map(|name| command.find_subcommand(name)).collect::<Vec<_>>(),
         )
     });
-    let others = command.get_subcommands().filter(|it| !is_listed(it.get_name())).collect();
+    let others =
+        command.get_subcommands().filter(|subcommand| !is_listed(subcommand.get_name())).collect();
     let style = *command.get_styles().get_header();
     let mut sections = String::new();
     for (heading, subcommands) in listed.chain([(OTHERS, others)]) {
-        let ordered =
-            subcommands.into_iter().enumerate().map(|(at, it)| it.clone().display_order(at));
+        let ordered = subcommands
+            .into_iter()
+            .enumerate()
+            .map(|(at, subcommand)| subcommand.clone().display_order(at));
         let mut group = Command::new("group").subcommands(ordered).disable_help_subcommand(true);
         group = group.max_term_width(WIDTH).help_template("  {subcommands}");
         let list = group.render_help().ansi().to_string();
@@ -47,6 +50,6 @@ pub(super) fn with_groups(command: Command) -> Command {
     command.help_template(format!(
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{sections}{{all-args}}{{after-help}}"
     ))
-    .mut_subcommands(|it| it.hide(true))
+    .mut_subcommands(|subcommand| subcommand.hide(true))
     .override_usage("tsinfra [OPTIONS] <COMMAND>")
 }

@@ -10,9 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::exit::{CommandError, Exit};
 use super::input::confirm;
-use super::input::source::{
-    StackSource, {self},
-};
+use super::input::source::{self, StackSource};
 use super::options::{RunOptions, TargetOptions};
 use super::output::delay::report_delays;
 use super::output::plan_output;
@@ -215,11 +213,15 @@ impl EventPrinter<'_> {
                 }
                 *progress = Some(ProgressDisplay::new(screen, json));
             }
-            ReconcileEvent::Lock(event) => progress.iter().for_each(|it| it.report_lock(event)),
-            ReconcileEvent::Step(plan, event) => {
-                progress.iter().for_each(|it| it.report_event(plan, event))
+            ReconcileEvent::Lock(event) => {
+                progress.iter().for_each(|display| display.report_lock(event))
             }
-            ReconcileEvent::Replan(event) => progress.iter().for_each(|it| it.report_replan(event)),
+            ReconcileEvent::Step(plan, event) => {
+                progress.iter().for_each(|display| display.report_event(plan, event))
+            }
+            ReconcileEvent::Replan(event) => {
+                progress.iter().for_each(|display| display.report_replan(event))
+            }
             ReconcileEvent::Applied { plan, outcome, is_complete } => {
                 progress.take().into_iter().for_each(ProgressDisplay::finish);
                 self.terminal.print_outcome(plan, outcome, is_complete);

@@ -7,9 +7,7 @@ use db_engine::engine::{Login, host};
 use super::{FoundCluster, FoundPool};
 use crate::k8s::object::Kind;
 use crate::names;
-use crate::observed::foreign::{
-    owners, {self},
-};
+use crate::observed::foreign::{self, owners};
 use crate::plan::actions::expansion::bytes;
 use crate::stack::{Cluster, Stack};
 use crate::wording::summarize_names;
@@ -58,9 +56,9 @@ impl Audit<'_> {
                     format!("`apply` refuses the takeover until you {}.", tool.help),
                 );
             }
-            let is_governing = self.found.pools.iter().any(|it| {
-                it.config.role != Role::Control
-                    && it.set.live.as_set().service_name() == Some(&key.name)
+            let is_governing = self.found.pools.iter().any(|pool| {
+                pool.config.role != Role::Control
+                    && pool.set.live.as_set().service_name() == Some(&key.name)
             });
             if key.kind == Kind::Service
                 && is_governing
@@ -113,7 +111,7 @@ impl Audit<'_> {
     fn redundancy(&mut self) {
         let (topology, name, info) =
             (&self.found.topology, &self.cluster.name, driver(self.cluster.engine).info());
-        let voters = info.voters_count().map(|it| it.key.name);
+        let voters = info.voters_count().map(|count| count.key.name);
         match (topology.voters.len(), voters) {
             (1, Some(key)) => self.add(
                 "The cluster has a single mnode. The whole cluster is down while its dnode restarts.".to_owned(),
@@ -129,7 +127,7 @@ impl Audit<'_> {
         let single: Vec<&str> = topology
             .databases
             .iter()
-            .filter(|(_, it)| it.replicas == 1)
+            .filter(|(_, database)| database.replicas == 1)
             .map(|(name, _)| name.as_str())
             .collect();
         if !single.is_empty() {
@@ -138,11 +136,10 @@ impl Audit<'_> {
                 format!("Add [cluster.{name}.database.NAME] with `replicas = 3` and apply before the first restart."),
             );
         }
-        for setting in self
-            .found
-            .effective
-            .iter()
-            .filter(|it| it.name.ends_with("replication_factor") && it.value == "1")
+        for setting in
+            self.found.effective.iter().filter(|setting| {
+                setting.name.ends_with("replication_factor") && setting.value == "1"
+            })
         {
             self.add(
                 format!("`{}` is 1. A restart causes downtime, and a lost volume causes data loss.", setting.name),
@@ -174,7 +171,8 @@ impl Audit<'_> {
 
     fn pod_template(&mut self, pool: &FoundPool<'_>) {
         let (name, template) = (&pool.set.key.name, pool.set.live.as_set().template());
-        if let Some(seconds) = template.grace_seconds().filter(|it| *it < SAFE_GRACE_SECONDS) {
+        if let Some(seconds) = template.grace_seconds().filter(|grace| *grace < SAFE_GRACE_SECONDS)
+        {
             self.add(
                 format!("The pods of {name} get {seconds}s to stop. Kubernetes can kill a member before it has flushed its data."),
                 "`tsinfra restart` gives each old pod 180s, and the new pods have at least that.",
@@ -187,8 +185,11 @@ impl Audit<'_> {
             );
         }
         let limit = pool.set.container.resource("limits", "memory").map(bytes);
-        if let Some(declared) =
-            self.cluster.pools.get(&pool.name).filter(|it| Some(it.memory.bytes()) != limit)
+        if let Some(declared) = self
+            .cluster
+            .pools
+            .get(&pool.name)
+            .filter(|declared| Some(declared.memory.bytes()) != limit)
         {
             let problem = if limit.is_some() {
                 "have a memory limit below the engine's minimum"

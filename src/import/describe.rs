@@ -60,9 +60,9 @@ pub(super) fn stack(
 
 fn parse(document: &StackDocument) -> Result<Stack, Unsupported> {
     document.parse().map_err(|error| {
-        let fix = error
-            .help
-            .map(|it| format!("{it}. Make that change with the tool that runs the cluster, or "));
+        let fix = error.help.map(|help| {
+            format!("{help}. Make that change with the tool that runs the cluster, or ")
+        });
         Unsupported::new(
             format!("no valid stack describes this cluster: {}", error.message),
             format!("{}{COPY_THE_DATA}", fix.unwrap_or_default()),
@@ -91,7 +91,7 @@ fn frame(request: &ImportRequest<'_>, cluster: &FoundCluster<'_>) -> Value {
         .pools
         .iter()
         .find_map(|pool| Some(pool.domain.split_once(&marker)?.1))
-        .filter(|it| *it != "cluster.local");
+        .filter(|domain| *domain != "cluster.local");
     let target = match &request.target {
         Target::Sandbox => json!({ "sandbox": true }),
         Target::Kubernetes { kubeconfig, context } => {
@@ -125,7 +125,10 @@ fn service(cluster: &FoundCluster<'_>, live: &LiveObject) -> Value {
 
 /// Returns the `image` keys. A tag that does not name the running release is replaced by the vendor's tag for that release.
 fn image(cluster: &FoundCluster<'_>, defaults: &Stack) -> Value {
-    let declared = defaults.clusters.values().find_map(|it| Some((it, it.pools.values().next()?)));
+    let declared = defaults
+        .clusters
+        .values()
+        .find_map(|declared| Some((declared, declared.pools.values().next()?)));
     let serving = cluster.pools.iter().find(|pool| pool.config.role != Role::Control);
     let Some(((declared, first), pool)) = declared.zip(serving) else { return json!({}) };
     let vendor = members::workload(defaults, declared, first).image;
@@ -133,15 +136,15 @@ fn image(cluster: &FoundCluster<'_>, defaults: &Stack) -> Value {
     let is_vendor = repository.trim_start_matches("docker.io/")
         == vendor.repository.trim_start_matches("docker.io/");
     let is_pinned = tag.contains(driver(declared.engine).normalize_version(&declared.version))
-        && cluster.pools.iter().all(|it| it.set.image_tag() == tag);
+        && cluster.pools.iter().all(|pool| pool.set.image_tag() == tag);
     let template = pool.set.live.as_set().template();
-    let secrets: Vec<&Value> = template.pull_secrets().map(|it| &it["name"]).collect();
+    let secrets: Vec<&Value> = template.pull_secrets().map(|secret| &secret["name"]).collect();
     let image = json!({
         "repository": (!is_vendor).then_some(repository),
         "tag": (is_pinned && tag != vendor.tag).then_some(tag),
         "pull_policy": (pool.set.container.0["imagePullPolicy"] == "Never").then_some("Never"),
         "pull_secrets": (!secrets.is_empty()).then_some(secrets),
     });
-    let is_default = image.as_object().is_some_and(|it| it.values().all(Value::is_null));
+    let is_default = image.as_object().is_some_and(|keys| keys.values().all(Value::is_null));
     json!({ "image": (!is_default).then_some(image) })
 }

@@ -7,12 +7,8 @@ use db_engine::engine::{COPY_THE_DATA, MemberState, Topology, Unsupported};
 use super::{FoundCluster, FoundPool, ImportRequest};
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::names;
-use crate::observed::foreign::owners::{
-    PreviousOwner, {self},
-};
-use crate::observed::foreign::{
-    ForeignSet, {self},
-};
+use crate::observed::foreign::owners::{self, PreviousOwner};
+use crate::observed::foreign::{self, ForeignSet};
 use crate::observed::{DatabaseScope, DatabaseView, Observed, ReadScope};
 use crate::world::{ReadError, World};
 
@@ -38,20 +34,21 @@ pub(super) async fn candidates<'a>(
     mut sets: Vec<ForeignSet<'a>>,
 ) -> Result<Vec<Candidate<'a>>, ReadError> {
     let is_control =
-        |set: &ForeignSet<'_>| set.config.as_ref().is_ok_and(|it| it.role == Role::Control);
+        |set: &ForeignSet<'_>| set.config.as_ref().is_ok_and(|config| config.role == Role::Control);
     sets.sort_by_key(|set| (is_control(set), !is_named(set, request)));
     let mut found: Vec<Candidate<'a>> = Vec::new();
     for set in sets {
         // A database that does not respond lists nothing, but control members cannot be a cluster of their own.
-        let contains = |it: &&mut Candidate<'a>| match &it.view {
+        let contains = |candidate: &&mut Candidate<'a>| match &candidate.view {
             DatabaseView::Available(topology) => {
-                it.database.engine == set.engine
+                candidate.database.engine == set.engine
                     && topology.lists_host(&names::pod(set.key, 0).name)
             }
             _ => {
-                it.database.engine == set.engine
+                candidate.database.engine == set.engine
                     && (is_control(&set)
-                        || it.sets.iter().any(|it| it.config.is_err()) && set.config.is_err())
+                        || candidate.sets.iter().any(|other| other.config.is_err())
+                            && set.config.is_err())
             }
         };
         match found.iter_mut().find(contains) {
@@ -62,12 +59,14 @@ pub(super) async fn candidates<'a>(
             }
         }
     }
-    found.retain(|it| request.source.is_none() || it.sets.iter().any(|set| is_named(set, request)));
+    found.retain(|candidate| {
+        request.source.is_none() || candidate.sets.iter().any(|set| is_named(set, request))
+    });
     Ok(found)
 }
 
 fn is_named(set: &ForeignSet<'_>, request: &ImportRequest<'_>) -> bool {
-    let is_release = |it: &PreviousOwner| matches!(it, PreviousOwner::Helm { release, .. } if Some(release.as_str()) == request.source);
+    let is_release = |owner: &PreviousOwner| matches!(owner, PreviousOwner::Helm { release, .. } if Some(release.as_str()) == request.source);
     Some(set.key.name.as_str()) == request.source
         || PreviousOwner::of(set.live).iter().any(is_release)
 }
@@ -95,8 +94,8 @@ async fn query(
     let password = set
         .container
         .env()
-        .find(|it| it.secret_key() == Some("password"))
-        .and_then(|it| it.secret());
+        .find(|variable| variable.secret_key() == Some("password"))
+        .and_then(|variable| variable.secret());
     let logins = match request.credentials {
         Some(secret) => vec![Some(secret)],
         None => password.map(Some).into_iter().chain([None]).collect(),
@@ -118,7 +117,7 @@ async fn query(
 impl<'a> Candidate<'a> {
     /// Returns a name that selects the cluster, and a description.
     pub(super) fn describe(&self) -> (String, String) {
-        let names: Vec<&str> = self.sets.iter().map(|it| it.key.name.as_str()).collect();
+        let names: Vec<&str> = self.sets.iter().map(|set| set.key.name.as_str()).collect();
         let description =
             format!("{} in StatefulSet {}", self.database.engine.title(), names.join(" and "));
         (names.first().copied().unwrap_or_default().to_owned(), description)
@@ -131,7 +130,7 @@ impl<'a> Candidate<'a> {
         let (title, oldest) =
             (self.database.engine.title(), driver(self.database.engine).info().oldest_release);
         let too_old = |version: &str| {
-            let is_old = version.starts_with(|it: char| it.is_ascii_digit())
+            let is_old = version.starts_with(|c: char| c.is_ascii_digit())
                 && version_numbers(version) < version_numbers(oldest);
             is_old.then(|| Unsupported::new(format!("cannot take over {title} {version}: the oldest supported release is {oldest}"), COPY_THE_DATA))
         };
@@ -152,7 +151,7 @@ impl<'a> Candidate<'a> {
                 return Err(self
                     .sets
                     .iter()
-                    .find_map(|it| too_old(it.image_tag()))
+                    .find_map(|set| too_old(set.image_tag()))
                     .unwrap_or_else(|| unreachable(&self.database, &self.sets, &other)));
             }
         };
@@ -160,7 +159,7 @@ impl<'a> Candidate<'a> {
         let mut pools: Vec<FoundPool<'a>> = Vec::new();
         for set in self.sets {
             let mut pool = read_pool(&set, &topology).map_err(|why| cannot_take_over(&set, why))?;
-            if pools.iter().any(|it| it.name == pool.name) {
+            if pools.iter().any(|other| other.name == pool.name) {
                 pool.name.clone_from(&set.key.name);
             }
             pools.push(pool);
@@ -168,12 +167,12 @@ impl<'a> Candidate<'a> {
         pools.sort_by_key(|pool| pool.config.role != Role::Control);
         let is_known = |address: &str| {
             names::split_address(address)
-                .is_some_and(|(set, _)| pools.iter().any(|it| it.set.key.name == set))
+                .is_some_and(|(set, _)| pools.iter().any(|pool| pool.set.key.name == set))
         };
         if let Some((address, _)) = topology
             .members
             .iter()
-            .find(|(address, it)| it.state != MemberState::Unknown && !is_known(address))
+            .find(|(address, member)| member.state != MemberState::Unknown && !is_known(address))
         {
             let reason = format!(
                 "cannot take over the cluster: its member {address} belongs to no unmanaged StatefulSet in this namespace"
@@ -215,7 +214,7 @@ fn unreachable(
     let mut help = login.to_owned();
     if let Some(((name, value), set)) =
         driver(database.engine).query_service_setting().zip(sets.first())
-        && set.resolved.env.get(name).is_none_or(|it| it != value)
+        && set.resolved.env.get(name).is_none_or(|actual| actual != value)
     {
         help = format!(
             "tsinfra needs port {}. If that service is off, switch it on, which restarts the pods: `kubectl set env -n {} statefulset/{} {name}={value}`. Otherwise, {login}",
@@ -227,7 +226,8 @@ fn unreachable(
 
 fn read_pool<'a>(set: &ForeignSet<'a>, topology: &Topology) -> Result<FoundPool<'a>, Unsupported> {
     let config = set.config.clone()?;
-    let nodes = set.live.as_set().replicas().and_then(|it| u32::try_from(it).ok()).unwrap_or(1);
+    let nodes =
+        set.live.as_set().replicas().and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(1);
     let service = set.live.as_set().service_name().unwrap_or_default();
     let domain_of = |ordinal: u32| {
         let pod = names::pod(set.key, ordinal).name;
@@ -241,8 +241,8 @@ fn read_pool<'a>(set: &ForeignSet<'a>, topology: &Topology) -> Result<FoundPool<
         };
         let domain = address
             .split_once('.')
-            .map(|it| it.1)
-            .filter(|it| it.split('.').next() == Some(service));
+            .map(|(_, domain)| domain)
+            .filter(|domain| domain.split('.').next() == Some(service));
         domain.ok_or_else(|| {
             Unsupported::new(
                 format!("the address {address} is not a name under the governing Service"),
@@ -259,7 +259,7 @@ fn read_pool<'a>(set: &ForeignSet<'a>, topology: &Topology) -> Result<FoundPool<
             ));
         }
     }
-    if set.live.value["spec"]["ordinals"]["start"].as_i64().is_some_and(|it| it != 0) {
+    if set.live.value["spec"]["ordinals"]["start"].as_i64().is_some_and(|start| start != 0) {
         return Err(Unsupported::new("its ordinals do not start at 0", COPY_THE_DATA));
     }
     let name = match config.role {

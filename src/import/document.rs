@@ -122,10 +122,10 @@ fn merge(base: &mut Value, fragment: &Value) {
     match (base, fragment) {
         (Value::Array(items), Value::Array(more)) => {
             for item in more {
-                match items.iter_mut().find(|it| {
-                    it["name"].is_string()
-                        && it["name"] == item["name"]
-                        && it["mountPath"] == item["mountPath"]
+                match items.iter_mut().find(|existing| {
+                    existing["name"].is_string()
+                        && existing["name"] == item["name"]
+                        && existing["mountPath"] == item["mountPath"]
                 }) {
                     Some(same) => merge(same, item),
                     None => items.push(item.clone()),
@@ -133,7 +133,7 @@ fn merge(base: &mut Value, fragment: &Value) {
             }
         }
         (base, Value::Object(fields)) => {
-            for (name, field) in fields.iter().filter(|(_, it)| !it.is_null()) {
+            for (name, field) in fields.iter().filter(|(_, field)| !field.is_null()) {
                 merge(&mut base[name], field);
             }
             if base.is_null() {
@@ -163,10 +163,12 @@ fn section(path: &[&str]) -> (Option<&'static str>, bool) {
 fn ordered(table: &Map<String, Value>) -> Vec<(&str, &Value)> {
     let mut fields: Vec<(&str, &Value)> = table
         .iter()
-        .filter(|(_, it)| !it.is_null())
-        .map(|(name, it)| (name.as_str(), it))
+        .filter(|(_, field)| !field.is_null())
+        .map(|(name, field)| (name.as_str(), field))
         .collect();
-    fields.sort_by_key(|(name, _)| ORDER.iter().position(|it| it == name).unwrap_or(ORDER.len()));
+    fields.sort_by_key(|(name, _)| {
+        ORDER.iter().position(|known| known == name).unwrap_or(ORDER.len())
+    });
     fields
 }
 
@@ -176,8 +178,11 @@ fn write_table<'a>(text: &mut String, path: &mut Vec<&'a str>, table: &'a Map<St
     };
     let (tables, keys): (Vec<_>, Vec<_>) = ordered(table).into_iter().partition(is_table);
     if !keys.is_empty() {
-        let comment = section(path).0.filter(|it| !it.is_empty()).map(|it| format!("# {it}\n"));
-        let header: Vec<String> = path.iter().map(|it| key(it)).collect();
+        let comment = section(path)
+            .0
+            .filter(|comment| !comment.is_empty())
+            .map(|comment| format!("# {comment}\n"));
+        let header: Vec<String> = path.iter().map(|name| key(name)).collect();
         text.push_str(&format!("\n{}[{}]\n", comment.unwrap_or_default(), header.join(".")));
         text.extend(
             keys.iter().map(|(name, value)| format!("{} = {}\n", key(name), inline(value))),
@@ -185,24 +190,24 @@ fn write_table<'a>(text: &mut String, path: &mut Vec<&'a str>, table: &'a Map<St
     }
     for (name, value) in tables {
         path.push(name);
-        value.as_object().inspect(|it| write_table(text, path, it));
+        value.as_object().inspect(|table| write_table(text, path, table));
         path.pop();
     }
 }
 
 fn key(name: &str) -> String {
     let is_bare = !name.is_empty()
-        && name.chars().all(|it| it.is_ascii_alphanumeric() || matches!(it, '_' | '-'));
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'));
     if is_bare { name.to_owned() } else { string(name) }
 }
 
 /// Quotes a string so that it stays literal: it is no expression, and the reader replaces none of its characters.
 fn string(text: &str) -> String {
-    let escape = |it: char| match it {
-        '"' | '\\' => format!("\\{it}"),
+    let escape = |c: char| match c {
+        '"' | '\\' => format!("\\{c}"),
         '\n' => "\\n".to_owned(),
-        _ if it == ' ' || it.is_ascii_graphic() || it.is_alphabetic() => it.to_string(),
-        _ => format!("\\U{:08X}", u32::from(it)),
+        _ if c == ' ' || c.is_ascii_graphic() || c.is_alphabetic() => c.to_string(),
+        _ => format!("\\U{:08X}", u32::from(c)),
     };
     format!("\"{}\"", text.replace("${", "$${").chars().map(escape).collect::<String>())
 }
@@ -217,7 +222,7 @@ fn inline(value: &Value) -> String {
         Value::Object(fields) => {
             let fields = ordered(fields)
                 .into_iter()
-                .map(|(name, it)| format!("{} = {}", key(name), inline(it)));
+                .map(|(name, field)| format!("{} = {}", key(name), inline(field)));
             format!("{{ {} }}", fields.collect::<Vec<_>>().join(", "))
         }
         other => other.to_string(),

@@ -53,9 +53,9 @@ const TOOL_MARKS: [&str; 8] = [
 pub(super) fn own_annotations(all: Option<&Value>) -> Option<Labels> {
     let mut own = text_map(all);
     own.retain(|name, value| {
-        !TOOL_MARKS.iter().any(|it| name.starts_with(it)) && !looks_secret(name, value)
+        !TOOL_MARKS.iter().any(|mark| name.starts_with(mark)) && !looks_secret(name, value)
     });
-    Some(own).filter(|it| !it.is_empty())
+    Some(own).filter(|own| !own.is_empty())
 }
 
 struct TemplateParts<'a> {
@@ -73,7 +73,10 @@ pub(super) fn parts(
     pool: &FoundPool<'_>,
     defaults: &Stack,
 ) -> (Vec<OptionalPart>, Vec<String>) {
-    let declared = defaults.clusters.values().find_map(|it| Some((it, it.pools.get(&pool.name)?)));
+    let declared = defaults
+        .clusters
+        .values()
+        .find_map(|declared| Some((declared, declared.pools.get(&pool.name)?)));
     let Some(workload) =
         declared.map(|(declared, pool)| members::workload(defaults, declared, pool))
     else {
@@ -88,7 +91,7 @@ pub(super) fn parts(
     };
     all.pod_fields(workload.user_id);
     all.variables();
-    all.mounts(&workload.persistent_dirs.iter().map(|it| it.mount_path).collect());
+    all.mounts(&workload.persistent_dirs.iter().map(|directory| directory.mount_path).collect());
     all.other_containers();
     for option in &pool.config.dropped_options {
         all.omit(&format!("option {option}"), "tsinfra sets the command line");
@@ -115,25 +118,25 @@ impl TemplateParts<'_> {
         let security = |name: &str| {
             set.container.0["securityContext"][name]
                 .as_i64()
-                .or(template.security_context().and_then(|it| it[name].as_i64()))
+                .or(template.security_context().and_then(|context| context[name].as_i64()))
         };
         // The files on the volumes belong to this user.
-        let user =
-            Some(security("runAsUser").unwrap_or(0)).filter(|it| *it != usual_user.unwrap_or(0));
+        let user = Some(security("runAsUser").unwrap_or(0))
+            .filter(|user| *user != usual_user.unwrap_or(0));
         let group = security("fsGroup").or(security("runAsGroup"));
         let mut labels = own_annotations(template.metadata().labels()).unwrap_or_default();
         labels.retain(|name, _| !set.selector().contains_key(name));
         let keys = [
             ("user", json!(user)),
             ("group", json!(group)),
-            ("labels", json!(Some(labels).filter(|it| !it.is_empty()))),
+            ("labels", json!(Some(labels).filter(|labels| !labels.is_empty()))),
             ("annotations", json!(own_annotations(template.metadata().annotations()))),
             ("node_selector", json!(template.node_selector())),
         ];
-        for (key, value) in keys.into_iter().filter(|(_, it)| !it.is_null()) {
+        for (key, value) in keys.into_iter().filter(|(_, value)| !value.is_null()) {
             self.add(&format!("pod.{key}"), json!({ "pod": { key: value } }));
         }
-        if let Some(seconds) = template.grace_seconds().filter(|it| *it > 180) {
+        if let Some(seconds) = template.grace_seconds().filter(|grace| *grace > 180) {
             self.add("the grace period", json!({ "grace": format!("{seconds}s") }));
         }
         for (name, value) in template.spec().and_then(Value::as_object).into_iter().flatten() {
@@ -168,7 +171,7 @@ impl TemplateParts<'_> {
             )
         };
         for (name, value) in set.resolved.env.iter().filter(|(name, _)| is_open(name)) {
-            match set.container.variable(name).filter(|it| it.field_path().is_some()) {
+            match set.container.variable(name).filter(|variable| variable.field_path().is_some()) {
                 Some(variable) => add(self, name, variable.0.clone()),
                 None if looks_secret(name, value) => self.omit(
                     &format!("variable {name}"),
@@ -181,19 +184,17 @@ impl TemplateParts<'_> {
                 None => add(self, name, json!({ "name": name, "value": value.replace('$', "$$") })),
             }
         }
-        for variable in set
-            .container
-            .env()
-            .filter(|it| it.name().is_some_and(|name| !set.resolved.env.contains_key(name)))
-        {
+        for variable in set.container.env().filter(|variable| {
+            variable.name().is_some_and(|name| !set.resolved.env.contains_key(name))
+        }) {
             let name = variable.name().unwrap_or_default();
-            match engine.info().known_settings.lines().find(|it| engine.setting_variable(it) == name).zip(variable.secret()) {
+            match engine.info().known_settings.lines().find(|setting| engine.setting_variable(setting) == name).zip(variable.secret()) {
                 Some((setting, secret)) => self.add(&format!("setting {setting}"), json!({ "settings": { setting: { "secret": secret, "key": variable.secret_key() } } })),
                 None if variable.secret().is_some() && variable.secret() == self.cluster.database.credentials.as_deref() => {}
                 None => add(self, name, variable.0.clone()),
             }
         }
-        for source in set.container.env_sources().filter(|it| it.secret().is_some()) {
+        for source in set.container.env_sources().filter(|source| source.secret().is_some()) {
             self.patch(
                 "envFrom",
                 json!({ "containers": [{ "name": self.container, "envFrom": [source.0] }] }),
@@ -210,8 +211,9 @@ impl TemplateParts<'_> {
             .as_set()
             .template()
             .volumes()
-            .filter(|it| it.name().is_some_and(&is_mounted));
-        Some(volumes.map(|it| it.0.clone()).collect::<Vec<Value>>()).filter(|it| !it.is_empty())
+            .filter(|volume| volume.name().is_some_and(&is_mounted));
+        Some(volumes.map(|volume| volume.0.clone()).collect::<Vec<Value>>())
+            .filter(|volumes| !volumes.is_empty())
     }
 
     fn mounts(&mut self, own: &BTreeSet<&str>) {
@@ -225,10 +227,10 @@ impl TemplateParts<'_> {
                 .resolved
                 .files
                 .keys()
-                .filter(|it| is_inside(it))
-                .partition(|it| config.understood.contains(*it));
+                .filter(|file| is_inside(file))
+                .partition(|file| config.understood.contains(*file));
             let name = format!("the mount at {path}");
-            if set.template_names().any(|it| mount.name() == Some(it)) {
+            if set.template_names().any(|template| mount.name() == Some(template)) {
                 let holds_logs = is_inside(&config.log_dir)
                     && self.pool.volumes.claim_templates.contains_key(&VolumeContent::Logs);
                 if !(own.contains(path) || is_inside(&config.data_dir) || holds_logs) {
@@ -238,7 +240,7 @@ impl TemplateParts<'_> {
                     );
                 }
             } else if read.is_empty() {
-                let volumes = self.volumes_of(|it| mount.name() == Some(it));
+                let volumes = self.volumes_of(|volume| mount.name() == Some(volume));
                 self.patch(&name, json!({ "volumes": volumes, "containers": [{ "name": self.container, "volumeMounts": [mount.0] }] }));
             } else {
                 unread.iter().for_each(|file| {
@@ -253,8 +255,9 @@ impl TemplateParts<'_> {
 
     fn other_containers(&mut self) {
         let (set, template) = (&self.pool.set, self.pool.set.live.as_set().template());
-        let is_sidecar = |it: &ContainerView<'_>| it.restart_policy() == Some("Always");
-        for init in template.init_containers().filter(|it| !is_sidecar(it)) {
+        let is_sidecar =
+            |container: &ContainerView<'_>| container.restart_policy() == Some("Always");
+        for init in template.init_containers().filter(|container| !is_sidecar(container)) {
             self.omit(
                 &format!("init container {}", init.name().unwrap_or_default()),
                 "it prepares the old start command. If you still need it, add it to `pod.patch`",
@@ -262,18 +265,21 @@ impl TemplateParts<'_> {
         }
         let sidecars = template
             .containers()
-            .filter(|it| it.name() != set.container.name())
-            .map(|it| ("containers", it));
-        for (list, sidecar) in sidecars
-            .chain(template.init_containers().filter(is_sidecar).map(|it| ("initContainers", it)))
-        {
+            .filter(|container| container.name() != set.container.name())
+            .map(|container| ("containers", container));
+        for (list, sidecar) in sidecars.chain(
+            template
+                .init_containers()
+                .filter(is_sidecar)
+                .map(|container| ("initContainers", container)),
+        ) {
             let name = format!("container {}", sidecar.name().unwrap_or_default());
             if sidecar.literal_env().any(|(name, value)| looks_secret(name, value)) {
                 self.omit(&name, "one of its variables looks secret. Read it from a Secret, and add the container to `pod.patch`");
                 continue;
             }
-            let volumes =
-                self.volumes_of(|volume| sidecar.mounts().any(|it| it.name() == Some(volume)));
+            let volumes = self
+                .volumes_of(|volume| sidecar.mounts().any(|mount| mount.name() == Some(volume)));
             let mut fields = sidecar.0.as_object().cloned().unwrap_or_default();
             fields.retain(|name, value| {
                 *value != json!({})

@@ -23,8 +23,8 @@ pub fn report(imported: &Imported, file: &str) -> String {
                 .info()
                 .roles
                 .iter()
-                .find(|it| it.role == pool.role)
-                .map_or("member", |it| it.title);
+                .find(|info| info.role == pool.role)
+                .map_or("member", |info| info.title);
             let set = imported.stack.names.set_name(&cluster.name, &pool.name);
             let text = format!(
                 "pool.{}: {} in StatefulSet {set}, {} each",
@@ -37,7 +37,7 @@ pub fn report(imported: &Imported, file: &str) -> String {
     }
     if !imported.omissions.is_empty() {
         lines.push("\nNot carried over. Members lose these at their next restart:".to_owned());
-        lines.extend(imported.omissions.iter().map(|it| paragraph(it, "  - ", "    ")));
+        lines.extend(imported.omissions.iter().map(|omission| paragraph(omission, "  - ", "    ")));
     }
     if !imported.findings.is_empty() {
         lines.push("\nFindings:".to_owned());
@@ -51,7 +51,7 @@ pub fn report(imported: &Imported, file: &str) -> String {
     let consents: String = imported
         .consents
         .iter()
-        .map(|it| format!(" --consent {}", escape_untrusted(&quoted(it))))
+        .map(|consent| format!(" --consent {}", escape_untrusted(&quoted(consent))))
         .collect();
     lines.push(format!("\nNothing in Kubernetes has changed. To take the cluster over without a restart, run:\n  tsinfra apply {file}{consents}"));
     lines.join("\n") + "\n"

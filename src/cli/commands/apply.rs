@@ -6,9 +6,7 @@ use clap::Args;
 
 use crate::apply::ApplyOutcome;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source::{
-    StackOrPlan, StackSource, {self},
-};
+use crate::cli::input::source::{self, StackOrPlan, StackSource};
 use crate::cli::input::stale_sources;
 use crate::cli::options::{
     ConsentOptions, LockOptions, RunOptions, SelectionOptions, TargetOptions,
@@ -125,8 +123,9 @@ fn limits(
     let source = if let StackOrPlan::Stack(source) = input { Some(&**source) } else { None };
     let window = options.window.clone().map(|choice| match choice {
         WindowChoice::Given(window) => Ok(window),
-        WindowChoice::FromStack => {
-            source.and_then(|it| it.stack.unattended.as_ref()?.window.clone()).ok_or_else(|| {
+        WindowChoice::FromStack => source
+            .and_then(|source| source.stack.unattended.as_ref()?.window.clone())
+            .ok_or_else(|| {
                 CommandError::new(
                     match source {
                         Some(_) => "`--window stack` requires `unattended.window` in the stack",
@@ -134,8 +133,7 @@ fn limits(
                     },
                     "give the window itself, such as --window \"sat 02:00-06:00 Asia/Shanghai\"",
                 )
-            })
-        }
+            }),
     });
     let mut policy =
         Policy { allow: options.allow.iter().copied().collect(), unfinished: Vec::new() };
@@ -149,7 +147,7 @@ fn limits(
             planning::runtime()?.block_on(journal::unfinished_plans(records, (stack, digest)));
         policy.unfinished = read.map_err(CommandError::without_help)?;
     }
-    let policy = Some(policy).filter(|it| !it.allow.is_empty());
+    let policy = Some(policy).filter(|policy| !policy.allow.is_empty());
     Ok(RunLimits { policy, window: window.transpose()?, ..RunLimits::default() })
 }
 

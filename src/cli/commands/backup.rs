@@ -19,9 +19,7 @@ use crate::reconcile::drill::{DrillError, DrillRequest};
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileOperation, Reconciler};
 use crate::stack::nearest::nearest;
 use crate::stack::{BackupRequest, BackupSpec, Stack};
-use crate::survey::{
-    StackSurvey, {self},
-};
+use crate::survey::{self, StackSurvey};
 use crate::wording::escape_untrusted;
 use crate::{render, wording};
 
@@ -111,10 +109,10 @@ pub(super) fn select<'a>(
             "add a `[backup.NAME]` table. `tsinfra explain backup` lists its keys",
         ));
     }
-    let Some(name) = name.map(|it| it.trim_start_matches("backup.")) else {
+    let Some(name) = name.map(|name| name.trim_start_matches("backup.")) else {
         return Ok(stack.backups.values().collect());
     };
-    stack.backups.get(name).map(|it| vec![it]).ok_or_else(|| {
+    stack.backups.get(name).map(|backup| vec![backup]).ok_or_else(|| {
         let names: Vec<&str> = stack.backups.keys().map(String::as_str).collect();
         let help = match nearest(name, names.iter().copied()) {
             Some(near) => format!("did you mean `{near}`?"),
@@ -125,7 +123,7 @@ pub(super) fn select<'a>(
 }
 
 fn names(backups: &[&BackupSpec]) -> Vec<String> {
-    backups.iter().map(|it| it.name.clone()).collect()
+    backups.iter().map(|backup| backup.name.clone()).collect()
 }
 
 pub(crate) fn backup(
@@ -172,7 +170,7 @@ pub(crate) fn list(
             let end = Reconciler { on_event: &on_event, ..reconciler }
                 .run(&request)
                 .await
-                .map_err(|it| planning::failure(&source, it))?
+                .map_err(|error| planning::failure(&source, error))?
                 .1;
             match end {
                 ReconcileEnd::Complete => Ok(survey::observe(&world, &source.stack, |_| ()).await?),
@@ -182,12 +180,12 @@ pub(crate) fn list(
                 ))),
             }
         })??;
-    let selected = stack.backups.values().filter(|it| names.contains(&it.name));
+    let selected = stack.backups.values().filter(|backup| names.contains(&backup.name));
     if options.json {
-        let entry = |it: &BackupSpec| {
+        let entry = |backup: &BackupSpec| {
             (
-                it.name.clone(),
-                cache::read(&stack, &observed, it)
+                backup.name.clone(),
+                cache::read(&stack, &observed, backup)
                     .iter()
                     .map(render::backups::summary_json)
                     .collect(),
@@ -197,7 +195,7 @@ pub(crate) fn list(
     } else {
         screen.print(
             &selected
-                .map(|it| render::backups::table(&stack, &observed, it))
+                .map(|backup| render::backups::table(&stack, &observed, backup))
                 .collect::<Vec<_>>()
                 .join("\n"),
         );
@@ -215,7 +213,7 @@ pub(crate) fn drill(
     terminal.require_approval_for_json()?;
     let source = source::stack(&shared.stack.stack, target)?;
     let backups = select(&source.stack, shared.name.as_deref())?;
-    let id = options.at.clone().filter(|it| it != "latest");
+    let id = options.at.clone().filter(|id| id != "latest");
     if id.is_some() && backups.len() > 1 {
         return Err(CommandError::new(
             "--at needs the name of a backup",
@@ -263,7 +261,8 @@ pub(crate) fn drill(
             ),
         })?;
         if end != ReconcileEnd::Complete {
-            let cause = causes.take().into_iter().take(1).map(|it| format!(" The cause: {it}"));
+            let cause =
+                causes.take().into_iter().take(1).map(|cause| format!(" The cause: {cause}"));
             screen.note(&format!(
                 "The drill of {} has failed, so the backup is not recorded as verified.{}",
                 backup.address(),

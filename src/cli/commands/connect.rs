@@ -10,9 +10,7 @@ use crate::cli::input::source;
 use crate::cli::options::{StackArgument, TargetOptions};
 use crate::cli::output::client_files;
 use crate::cli::output::screen::Screen;
-use crate::cli::worlds::{
-    AnyWorld, {self},
-};
+use crate::cli::worlds::{self, AnyWorld};
 use crate::cli::{planning, select_cluster};
 use crate::desired::{certificates, labels, members};
 use crate::k8s::object::Kind;

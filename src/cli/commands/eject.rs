@@ -63,7 +63,7 @@ pub(crate) fn run(
     let file = destination(&path, &header)?;
     let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?;
     let command =
-        options.out.as_ref().map(|it| format!(" --out {}", quoted(&it.to_string_lossy())));
+        options.out.as_ref().map(|out| format!(" --out {}", quoted(&out.to_string_lossy())));
     let command = format!("eject STACK{}", command.unwrap_or_default());
     let request =
         planning::request(&source, PlanPurpose::Forget, &[], ReconcileOperation::Eject(&command));
@@ -74,10 +74,11 @@ pub(crate) fn run(
         // The file is written before anything is released, so a failure leaves the stack managed.
         let approve = |plan: &Plan| {
             let write = || {
-                let yaml =
-                    serde_saphyr::to_string_multiple(&manifests).map_err(|it| it.to_string())?;
+                let yaml = serde_saphyr::to_string_multiple(&manifests)
+                    .map_err(|error| error.to_string())?;
                 let text = format!("{header}{ADVICE}{yaml}");
-                atomic_file::replace(&file, text.as_bytes(), None).map_err(|it| it.to_string())?;
+                atomic_file::replace(&file, text.as_bytes(), None)
+                    .map_err(|error| error.to_string())?;
                 screen.note(&format!(
                     "Wrote {} to {}.",
                     count(manifests.len(), "manifest"),

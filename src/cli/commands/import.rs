@@ -1,8 +1,6 @@
 //! `tsinfra import`: writes a stack that describes a running cluster.
 
-use std::io::{
-    IsTerminal as _, {self},
-};
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -12,12 +10,8 @@ use crate::cli::offline::init;
 use crate::cli::options::TargetOptions;
 use crate::cli::output::screen::Screen;
 use crate::cli::planning;
-use crate::cli::worlds::{
-    AccessMode, {self},
-};
-use crate::import::{
-    ImportError, ImportRequest, {self},
-};
+use crate::cli::worlds::{self, AccessMode};
+use crate::import::{self, ImportError, ImportRequest};
 use crate::plan::Connection;
 use crate::plan::invocation::quoted;
 use crate::stack::Target;
@@ -72,7 +66,7 @@ pub(crate) fn run(
     if let Some(invalid) = [Some(namespace), options.cluster.as_deref()]
         .into_iter()
         .flatten()
-        .find(|it| !language::is_dns_label(it))
+        .find(|name| !language::is_dns_label(name))
     {
         return Err(CommandError::new(
             format!("invalid name `{invalid}`"),

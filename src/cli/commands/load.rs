@@ -9,9 +9,7 @@ use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source;
 use crate::cli::options::{StackArgument, TargetOptions};
 use crate::cli::output::screen::Screen;
-use crate::cli::worlds::{
-    AnyWorld, {self},
-};
+use crate::cli::worlds::{self, AnyWorld};
 use crate::cli::{planning, select_cluster};
 use crate::sandbox::{Load, LoadError};
 use crate::stack::quantity::Quantity;

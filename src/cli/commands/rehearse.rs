@@ -12,9 +12,7 @@ use crate::cli::output::trial_progress::TrialProgress;
 use crate::cli::{planning, worlds};
 use crate::plan::PlanPurpose;
 use crate::plan::selection::Selection;
-use crate::rehearsal::forecast::{
-    RehearsalRequest, {self},
-};
+use crate::rehearsal::forecast::{self, RehearsalRequest};
 use crate::rehearsal::report;
 
 pub(crate) const EXAMPLES: &str = "\

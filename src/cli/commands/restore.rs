@@ -74,9 +74,9 @@ fn database_name(text: &str) -> Result<String, String> {
 }
 
 fn time(text: &str) -> Result<i64, String> {
-    let in_utc = || text.parse::<DateTime>().and_then(|it| TimeZone::UTC.to_timestamp(it));
+    let in_utc = || text.parse::<DateTime>().and_then(|time| TimeZone::UTC.to_timestamp(time));
     let time = text.parse::<jiff::Timestamp>().or_else(|_| in_utc());
-    let time = time.ok().filter(|it| it.subsec_nanosecond() == 0);
+    let time = time.ok().filter(|time| time.subsec_nanosecond() == 0);
     time.map(jiff::Timestamp::as_second).ok_or_else(|| {
         "use a date or a time in whole seconds, such as 2026-03-01 or 2026-03-01T08:00:00+08:00"
             .to_owned()
@@ -103,7 +103,7 @@ pub(crate) fn run(
             .name
             .clone();
     let backup = find_backup(&source.stack, &cluster, options.backup.as_deref())?;
-    let (database, id) = (options.database.clone(), options.at.clone().filter(|it| it != "latest"));
+    let (database, id) = (options.database.clone(), options.at.clone().filter(|id| id != "latest"));
     let flags = [
         ("database", Some(database.clone())),
         ("as", options.target.clone()),
@@ -138,9 +138,9 @@ fn find_backup<'a>(
 ) -> Result<&'a BackupSpec, CommandError> {
     let all = select(stack, name)?;
     let own: Vec<&BackupSpec> =
-        all.iter().copied().filter(|it| name.is_some() || it.cluster == cluster).collect();
+        all.iter().copied().filter(|backup| name.is_some() || backup.cluster == cluster).collect();
     let [backup] = own[..] else {
-        let names: Vec<&str> = all.iter().map(|it| it.name.as_str()).collect();
+        let names: Vec<&str> = all.iter().map(|backup| backup.name.as_str()).collect();
         let message = format!(
             "cluster `{cluster}` has {}",
             if own.is_empty() { "no backup" } else { "several backups" }

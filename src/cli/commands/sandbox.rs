@@ -7,9 +7,7 @@ use crate::cli::input::source;
 use crate::cli::options::{StackArgument, TargetOptions};
 use crate::cli::output::screen::Screen;
 use crate::cli::planning;
-use crate::cli::worlds::{
-    AccessMode, AnyWorld, {self},
-};
+use crate::cli::worlds::{self, AccessMode, AnyWorld};
 use crate::k8s::object::ObjectKey;
 use crate::lock::StackLock;
 use crate::observed::ObjectVersion;

@@ -18,9 +18,7 @@ use crate::observed::ReadScope;
 use crate::plan::PlanPurpose;
 use crate::plan::rule::Rule;
 use crate::render::status::tolerance;
-use crate::survey::{
-    PlanRequest, StackSurvey, {self},
-};
+use crate::survey::{self, PlanRequest, StackSurvey};
 use crate::world::{ReadError, World as _};
 use crate::{advice, render};
 
@@ -91,20 +89,20 @@ pub(crate) fn run(
         && let Some(member) = advice.replaced_member(plan, &source.invocation)
         && let Ok(replacement) = runtime.block_on(survey::plan_replacement(&world, &request, &member))
         // A missing volume is no obstacle: it can be added while the member is down.
-        && let Some(refusal) = replacement.refusals.iter().find(|it| it.rule != Rule::Volumes)
+        && let Some(refusal) = replacement.refusals.iter().find(|refusal| refusal.rule != Rule::Volumes)
     {
         advice.explain_refused_replacement(&member, refusal, &source.invocation);
     }
     let StackSurvey { stack, desired, observed, .. } = &survey;
     let runs = UnattendedStatus::find(&survey, world.now());
-    let runs_error = runs
-        .as_ref()
-        .and_then(|it| Some(format!("Unattended runs have stopped: {}.", it.as_ref().err()?)));
+    let runs_error = runs.as_ref().and_then(|found| {
+        Some(format!("Unattended runs have stopped: {}.", found.as_ref().err()?))
+    });
     let runs = runs.and_then(Result::ok);
     let next = next.or_else(|| runs.as_ref()?.next(stack, &source.invocation));
     let crowded = spread::report::warnings(stack, desired, observed).into_iter();
     let crowded: Vec<String> = crowded
-        .map(|it| source.invocation.expand_commands(&it.text))
+        .map(|warning| source.invocation.expand_commands(&warning.text))
         .chain(runs_error.clone())
         .collect();
     let outage = AssumedOutage::resolve(observed, &options.without)
@@ -131,8 +129,9 @@ pub(crate) fn run(
     } else {
         screen.print(&render::status::text(stack, desired, observed));
         screen.print(&render::status::notes(&crowded));
-        runs.iter()
-            .for_each(|it| screen.print(&render::status::unattended::text(it, &source.invocation)));
+        runs.iter().for_each(|runs| {
+            screen.print(&render::status::unattended::text(runs, &source.invocation))
+        });
         for (name, deployment) in &deployments {
             screen.print(&tolerance::outage_text(name, deployment, &outage));
         }
@@ -140,6 +139,6 @@ pub(crate) fn run(
     }
     let needs_attention = next.is_some()
         || runs_error.is_some()
-        || deployments.iter().any(|(_, it)| !outage.impact(it).is_safe());
+        || deployments.iter().any(|(_, deployment)| !outage.impact(deployment).is_safe());
     Ok(if options.detailed_exitcode && needs_attention { Exit::Changes } else { Exit::Success })
 }

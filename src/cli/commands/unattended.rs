@@ -58,7 +58,7 @@ pub(crate) fn run(
     let run = RunOptions { auto_approve: true, json: options.json, lock: options.lock };
     let result = Terminal::new(&run, screen).drive(&world, async |reconciler| {
         let reconciler = Reconciler { holder: &holder, ..reconciler };
-        let notifier = webhook.as_ref().map(|it| it as &dyn Notifier);
+        let notifier = webhook.as_ref().map(|webhook| webhook as &dyn Notifier);
         let run = UnattendedRun {
             reconciler,
             namespace: &namespace,
@@ -81,14 +81,14 @@ pub(crate) fn run(
     })?;
     let summary = invocation.expand_commands(&summary);
     let attention: Vec<String> =
-        attention.iter().map(|it| invocation.expand_commands(it)).collect();
+        attention.iter().map(|finding| invocation.expand_commands(finding)).collect();
     if options.json {
         screen.json_line(&render::json::report(&summary, json!({ "attention": attention })));
     } else {
         screen.line(&render::text::wrap(&summary, "", ""));
-        attention
-            .iter()
-            .for_each(|it| screen.line(&render::text::wrap(it, "Needs attention: ", "  ")));
+        attention.iter().for_each(|finding| {
+            screen.line(&render::text::wrap(finding, "Needs attention: ", "  "))
+        });
     }
     Ok(if attention.is_empty() { Exit::Success } else { Exit::Changes })
 }

@@ -7,12 +7,8 @@ use crate::cli::input::{confirm, source};
 use crate::cli::options::{StackArgument, TargetOptions};
 use crate::cli::output::screen::Screen;
 use crate::cli::planning;
-use crate::cli::worlds::{
-    AnyWorld, {self},
-};
-use crate::lock::{
-    StackLock, {self},
-};
+use crate::cli::worlds::{self, AnyWorld};
+use crate::lock::{self, StackLock};
 use crate::observed::{ObjectVersion, ReadScope};
 use crate::render::outcome;
 use crate::stack::Stack;

@@ -10,9 +10,7 @@ use crate::cli::offline::show;
 use crate::cli::options::TargetOptions;
 use crate::cli::output::screen::Screen;
 use crate::language::diagnostics::ErrorCode;
-use crate::language::keys::{
-    KeyEntry, {self},
-};
+use crate::language::keys::{self, KeyEntry};
 use crate::observed::Observed;
 use crate::plan::rule::Rule;
 use crate::plan::selection::Address;
@@ -135,7 +133,7 @@ fn no_match_error(query: &str, entries: &[KeyEntry]) -> CommandError {
     let candidates = entries.iter().map(|entry| entry.key.name);
     let candidates = candidates
         .chain(ErrorCode::ALL.map(ErrorCode::word))
-        .chain(Rule::ALL.iter().map(|it| it.word()));
+        .chain(Rule::ALL.iter().map(|rule| rule.word()));
     let candidates = candidates.chain(keys::TOPICS.iter().map(|topic| topic.title));
     let last = query.rsplit('.').next().unwrap_or(query);
     let help = match nearest(last, candidates) {

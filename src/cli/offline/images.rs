@@ -63,8 +63,8 @@ pub(crate) fn run(
                 "image": name, "sources": image.sources, "used_by": image.users, "status": status, "reason": reason,
             }));
         } else {
-            let status = status.map(|it| format!("{it:<9}")).unwrap_or_default();
-            let reason = reason.map(|it| format!(": {it}")).unwrap_or_default();
+            let status = status.map(|status| format!("{status:<9}")).unwrap_or_default();
+            let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
             screen.line(&escape_untrusted(&format!("{status}{name}{reason}")));
         }
     }

@@ -1,8 +1,6 @@
 //! `tsinfra init`: creates a starter stack file.
 
-use std::io::{
-    BufRead as _, IsTerminal as _, Write as _, {self},
-};
+use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
@@ -11,17 +9,13 @@ use db_engine::cluster::EngineKind;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::options::TargetOptions;
 use crate::cli::output::screen::Screen;
-use crate::cli::worlds::{
-    AccessMode, {self},
-};
+use crate::cli::worlds::{self, AccessMode};
 use crate::k8s::object::{Kind, Labels};
 use crate::observed::{ListRequest, Observed, ReadScope};
 use crate::plan::Connection;
 use crate::plan::invocation::quoted;
 use crate::planner::facts::objects::nodes::accepts_pods;
-use crate::render::starter::{
-    StarterOptions, VolumeSource, {self},
-};
+use crate::render::starter::{self, StarterOptions, VolumeSource};
 use crate::stack::nearest::canonical_word;
 use crate::stack::{PodOptions, Reclaim};
 use crate::world::World as _;
@@ -77,7 +71,7 @@ enum DiskKind {
 
 pub(crate) fn engine(text: &str) -> Result<EngineKind, String> {
     let word = canonical_word(text);
-    let found = EngineKind::ALL.into_iter().find(|it| word == it.as_str());
+    let found = EngineKind::ALL.into_iter().find(|engine| word == engine.as_str());
     found.ok_or_else(|| {
         format!("expected one of {}", EngineKind::ALL.map(EngineKind::as_str).join(", "))
     })
@@ -111,7 +105,7 @@ pub(crate) fn run(
         None => {
             let question = "Volume type: local (directories on the nodes) or csi (a StorageClass)?";
             let default = if default_class(&observed).is_some() { "csi" } else { "local" };
-            prompt("--disks", (question, default), |it| DiskKind::from_str(it, true))?
+            prompt("--disks", (question, default), |answer| DiskKind::from_str(answer, true))?
         }
     };
     let disks = match disks {
@@ -158,7 +152,8 @@ pub(crate) fn refuse_existing(file: &Path) -> Result<(), CommandError> {
 }
 
 pub(crate) fn create(file: &Path, text: &str) -> Result<(), CommandError> {
-    let written = std::fs::File::create_new(file).and_then(|mut it| it.write_all(text.as_bytes()));
+    let written =
+        std::fs::File::create_new(file).and_then(|mut created| created.write_all(text.as_bytes()));
     written.map_err(|error| {
         CommandError::without_help(format!("cannot write {}: {error}", file.display()))
     })
@@ -169,7 +164,8 @@ pub(crate) fn create(file: &Path, text: &str) -> Result<(), CommandError> {
 pub(crate) fn stack_name(name: Option<&str>, file: &Path) -> Result<String, CommandError> {
     let name = name.map(str::to_owned).unwrap_or_else(|| {
         let path = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
-        let directory = path.parent().map(|it| it.canonicalize().unwrap_or_else(|_| it.to_owned()));
+        let directory =
+            path.parent().map(|parent| parent.canonicalize().unwrap_or_else(|_| parent.to_owned()));
         let directory = directory.as_deref().and_then(Path::file_name).unwrap_or_default();
         let stem = path.file_stem().unwrap_or_default();
         starter::name(&directory.to_string_lossy(), &stem.to_string_lossy())
@@ -197,7 +193,7 @@ pub(crate) fn prompt<T>(
     if bytes_read == 0 {
         return Err(missing());
     }
-    let answer = Some(answer.trim()).filter(|it| !it.is_empty()).unwrap_or(default);
+    let answer = Some(answer.trim()).filter(|answer| !answer.is_empty()).unwrap_or(default);
     parse(answer).map_err(|reason| {
         CommandError::new(format!("invalid value `{answer}`: {reason}"), "run `tsinfra init` again")
     })

@@ -89,8 +89,9 @@ pub(crate) fn dashboard(
         None => {
             let stack = source::stack(&options.stack.stack, target)?.stack;
             let mut engines = stack.clusters.values().map(|cluster| cluster.engine);
-            let only =
-                engines.next().filter(|first| engines.all(|it| it.as_str() == first.as_str()));
+            let only = engines
+                .next()
+                .filter(|first| engines.all(|engine| engine.as_str() == first.as_str()));
             only.ok_or_else(|| {
                 CommandError::new(
                     "the stack does not use exactly one database engine, and a dashboard is for one engine",

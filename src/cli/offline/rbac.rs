@@ -76,9 +76,9 @@ pub(crate) fn subject(text: &str) -> Result<String, String> {
 pub(crate) fn service_account(text: &str) -> Result<String, String> {
     let is_name = |part: &str| {
         let is_alphanumeric =
-            |it: Option<char>| it.is_some_and(|it| it.is_ascii_lowercase() || it.is_ascii_digit());
+            |end: Option<char>| end.is_some_and(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
         let is_allowed =
-            |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || matches!(it, '-' | '.');
+            |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '.');
         part.len() <= 253
             && is_alphanumeric(part.chars().next())
             && is_alphanumeric(part.chars().next_back())

@@ -6,9 +6,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source::{
-    StackOrPlan, {self},
-};
+use crate::cli::input::source::{self, StackOrPlan};
 use crate::cli::options::TargetOptions;
 use crate::cli::output::plan_output::OutputFormats;
 use crate::cli::output::screen::Screen;

@@ -58,7 +58,7 @@ pub(crate) fn run(
     let checked: Vec<_> = options.stacks.iter().map(check).collect();
     let exit = if checked.iter().all(Result::is_ok) { Exit::Success } else { Exit::Error };
     if options.json {
-        let failures = checked.iter().filter_map(|it| it.as_ref().err());
+        let failures = checked.iter().filter_map(|result| result.as_ref().err());
         screen.json_pretty(&report_json(failures.flat_map(diagnostics).collect()));
         return Ok(exit);
     }

@@ -1,11 +1,7 @@
 //! Writes files atomically.
 
-use std::fs::{
-    Permissions, {self},
-};
-use std::io::{
-    Write as _, {self},
-};
+use std::fs::{self, Permissions};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use crate::cli::exit::CommandError;

@@ -1,11 +1,7 @@
 //! Saves the client certificates that a local client needs for a cluster with TLS.
 
-use std::fs::{
-    OpenOptions, {self},
-};
-use std::io::{
-    Write as _, {self},
-};
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 

@@ -8,9 +8,7 @@ use crate::cli::exit::CommandError;
 use crate::cli::output::atomic_file;
 use crate::cli::output::screen::Screen;
 use crate::plan::Plan;
-use crate::render::{
-    html, {self},
-};
+use crate::render::{self, html};
 use crate::wording::escape_untrusted;
 
 #[derive(Clone, Copy)]

@@ -10,9 +10,7 @@ use serde_json::{Value, json};
 use crate::import::document::StackDocument;
 use crate::import::{FoundCluster, FoundPool};
 use crate::k8s::object::{Kind, ObjectKey, text_map};
-use crate::names::{
-    claim_name, {self},
-};
+use crate::names::{self, claim_name};
 use crate::observed::LiveObject;
 use crate::plan::actions::expansion::bytes;
 
@@ -30,7 +28,7 @@ pub(super) fn table(
         services.iter().map(|(_, live)| text_map(Some(&live.value["spec"]["selector"])));
     selector.extend(
         selectors
-            .filter(|it| it.iter().all(|(name, value)| labels.get(name) == Some(value)))
+            .filter(|selector| selector.iter().all(|(name, value)| labels.get(name) == Some(value)))
             .flatten(),
     );
     let templates: BTreeMap<&str, &String> = pool
@@ -74,7 +72,7 @@ fn volume<'a>(
         (0..pool.nodes).filter_map(|ordinal| cluster.observed.objects.get(&key(ordinal))).collect();
     let class_of = |claim: &&'a LiveObject| claim.as_claim().class_name().unwrap_or_default();
     let class = claims.first().map(class_of).unwrap_or_default();
-    if claims.iter().any(|it| class_of(it) != class) {
+    if claims.iter().any(|claim| class_of(claim) != class) {
         return Err(Unsupported::new(
             format!("cannot take over {}: its PVCs have different StorageClasses", pool.set.key),
             COPY_THE_DATA,
@@ -82,12 +80,12 @@ fn volume<'a>(
     }
     let size = claims
         .iter()
-        .filter_map(|it| it.as_claim().request())
-        .min_by_key(|it| bytes(it))
+        .filter_map(|claim| claim.as_claim().request())
+        .min_by_key(|size| bytes(size))
         .unwrap_or_default();
     let live = cluster.observed.objects.get(&ObjectKey::cluster_scoped(Kind::StorageClass, class));
     let reclaim = live
-        .map_or("Retain", |it| it.as_class().reclaim_policy().unwrap_or("Delete"))
+        .map_or("Retain", |class| class.as_class().reclaim_policy().unwrap_or("Delete"))
         .to_lowercase();
     let name: String = class.replace('.', "-").chars().take(30).collect();
     let name = if class.is_empty() { "static" } else { name.trim_end_matches('-') };
@@ -96,7 +94,7 @@ fn volume<'a>(
 
 fn paths(pool: &FoundPool<'_>) -> BTreeMap<String, String> {
     let others = OTHER_DIRECTORIES.iter().filter_map(|(dir, usual)| {
-        Some(((*dir).to_owned(), pool.set.locate(dir).filter(|it| it.1 != *usual)?.1))
+        Some(((*dir).to_owned(), pool.set.locate(dir).filter(|(_, sub_path)| sub_path != usual)?.1))
     });
     pool.volumes.paths.clone().into_iter().chain(others).collect()
 }
@@ -108,9 +106,9 @@ fn resources(pool: &FoundPool<'_>) -> Option<Value> {
         let amount = |name: &str| pool.set.container.resource(bound, name);
         let is_limit =
             bound == "limits" || pool.set.container.resource("limits", "memory").is_none();
-        let memory = amount("memory").filter(|it| !is_limit || bytes(it) >= least);
+        let memory = amount("memory").filter(|memory| !is_limit || bytes(memory) >= least);
         let all = json!({ "cpu": amount("cpu"), "memory": memory, "ephemeral_storage": amount("ephemeral-storage") });
-        all.as_object().is_some_and(|it| !it.values().all(Value::is_null)).then_some(all)
+        all.as_object().is_some_and(|amounts| !amounts.values().all(Value::is_null)).then_some(all)
     };
     let (requests, limits) = (amounts("requests"), amounts("limits"));
     (requests.is_some() || limits.is_some())

@@ -22,8 +22,8 @@ pub(super) fn required(cluster: &FoundCluster<'_>) -> Result<Value, Unsupported>
         cluster
             .pools
             .iter()
-            .map(|it| it.set.image_tag().trim_start_matches(|it: char| it.is_ascii_alphabetic()))
-            .find(|it| !it.is_empty())
+            .map(|pool| pool.set.image_tag().trim_start_matches(|c: char| c.is_ascii_alphabetic()))
+            .find(|tag| !tag.is_empty())
     };
     let version = foreign::release(kind, topology).or_else(tag).ok_or_else(|| {
         Unsupported::new(
@@ -32,23 +32,32 @@ pub(super) fn required(cluster: &FoundCluster<'_>) -> Result<Value, Unsupported>
         )
     })?;
     let effective = |name: &str| {
-        cluster.effective.iter().find(|it| it.name == name).map(|it| it.value.as_str())
+        cluster
+            .effective
+            .iter()
+            .find(|setting| setting.name == name)
+            .map(|setting| setting.value.as_str())
     };
-    let number = |name: &str| effective(name).and_then(|it| it.parse::<u32>().ok());
+    let number = |name: &str| effective(name).and_then(|text| text.parse::<u32>().ok());
     let count = |kind: CountKind| match kind {
         CountKind::SchemaReplicas => number("schema_replication_factor"),
         CountKind::DataReplicas => number("data_replication_factor"),
         // Two voters tolerate no failure, so the stack language has no even counts.
         CountKind::Voters => u32::try_from(topology.voters.len() | 1).ok(),
     };
-    let mut own: BTreeMap<&str, Value> =
-        info.engine_counts.iter().map(|it| (it.key.name, json!(count(it.kind)))).collect();
+    let mut own: BTreeMap<&str, Value> = info
+        .engine_counts
+        .iter()
+        .map(|setting| (setting.key.name, json!(count(setting.kind))))
+        .collect();
     own.extend(
-        kind.dialect().filter(|it| !it.is_default()).map(|it| ("dialect", json!(it.as_str()))),
+        kind.dialect()
+            .filter(|dialect| !dialect.is_default())
+            .map(|dialect| ("dialect", json!(dialect.as_str()))),
     );
     own.extend(
         info.insecure_key
-            .filter(|_| cluster.pools.iter().any(|it| it.config.is_insecure))
+            .filter(|_| cluster.pools.iter().any(|pool| pool.config.is_insecure))
             .map(|key| (key, json!(true))),
     );
     let serving = cluster.pools.iter().find(|pool| pool.config.role != Role::Control);
@@ -58,14 +67,14 @@ pub(super) fn required(cluster: &FoundCluster<'_>) -> Result<Value, Unsupported>
     let ports: BTreeMap<String, u16> = cluster
         .pools
         .iter()
-        .flat_map(|it| &it.config.ports)
+        .flat_map(|pool| &pool.config.ports)
         .map(|(usual, own)| (usual.to_string(), *own))
         .collect();
     let mut fixed = shared(cluster, |name| is_fixed(cluster, name) && name != TIME_ZONE);
     for setting in cluster
         .effective
         .iter()
-        .filter(|it| !info.reserved_settings.iter().any(|(name, _)| *name == it.name))
+        .filter(|setting| !info.reserved_settings.iter().any(|(name, _)| *name == setting.name))
     {
         fixed.remove(setting.name);
         fixed.extend((!setting.is_default).then_some((setting.name, setting.value.as_str())));
@@ -78,8 +87,8 @@ pub(super) fn required(cluster: &FoundCluster<'_>) -> Result<Value, Unsupported>
         "engine": kind.as_str(),
         "version": version,
         "protect": true,
-        "durability": durability.map(|it| it.as_str()),
-        TIME_ZONE: serving.and_then(zone).filter(|it| !it.is_empty()),
+        "durability": durability.map(|durability| durability.as_str()),
+        TIME_ZONE: serving.and_then(zone).filter(|zone| !zone.is_empty()),
         "credentials": cluster.database.credentials.as_ref().map(|secret| json!({ "secret": secret })),
         kind.as_str(): own,
         "inherited": {
@@ -97,12 +106,12 @@ fn stored<'a>(cluster: &'a FoundCluster<'_>, name: &str) -> Option<&'a String> {
         .topology
         .settings
         .iter()
-        .find(|(it, _)| it.eq_ignore_ascii_case(name))
+        .find(|(stored, _)| stored.eq_ignore_ascii_case(name))
         .map(|(_, value)| value)
 }
 
 fn is_fixed(cluster: &FoundCluster<'_>, name: &str) -> bool {
-    driver(cluster.database.engine).info().fixed_settings.iter().any(|(it, _)| *it == name)
+    driver(cluster.database.engine).info().fixed_settings.iter().any(|(fixed, _)| *fixed == name)
 }
 
 /// Returns the settings that pass `is_wanted`, if all pools that have a setting have the same value.
@@ -116,7 +125,7 @@ fn shared<'a>(
         .map(|(name, value)| (name.as_str(), value.as_str()))
         .collect();
     let differing: BTreeSet<&str> = all()
-        .filter(|(name, value)| values.get(name.as_str()).is_some_and(|it| it != value))
+        .filter(|(name, value)| values.get(name.as_str()).is_some_and(|chosen| chosen != value))
         .map(|(name, _)| name.as_str())
         .collect();
     values.into_iter().filter(|(name, _)| !differing.contains(name)).collect()
@@ -126,10 +135,10 @@ fn shared<'a>(
 pub(super) fn optional(cluster: &FoundCluster<'_>) -> (Vec<OptionalPart>, Vec<String>) {
     let required = shared(cluster, |name| is_fixed(cluster, name));
     let is_covered = |name: &str| {
-        required.contains_key(name) || cluster.effective.iter().any(|it| it.name == name)
+        required.contains_key(name) || cluster.effective.iter().any(|setting| setting.name == name)
     };
     let everywhere = shared(cluster, |name| {
-        cluster.pools.iter().all(|it| it.config.settings.contains_key(name))
+        cluster.pools.iter().all(|pool| pool.config.settings.contains_key(name))
     });
     let (mut parts, mut secret) = (BTreeMap::new(), BTreeSet::new());
     for pool in &cluster.pools {

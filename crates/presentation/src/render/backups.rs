@@ -37,13 +37,13 @@ fn list(title: &str, items: &[String]) -> String {
     let more = items
         .len()
         .checked_sub(OMISSIONS_SHOWN)
-        .filter(|it| *it > 0)
-        .map(|it| format!("{it} more"));
+        .filter(|hidden| *hidden > 0)
+        .map(|hidden| format!("{hidden} more"));
     let lines = items
         .iter()
         .take(OMISSIONS_SHOWN)
         .chain(&more)
-        .map(|it| wrap(&escape_untrusted(it), "  - ", "    ") + "\n");
+        .map(|line| wrap(&escape_untrusted(line), "  - ", "    ") + "\n");
     if items.is_empty() { String::new() } else { format!("{title}\n{}", lines.collect::<String>()) }
 }
 
@@ -81,7 +81,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
             not_restored,
         } => {
             let kept =
-                kept_values.map(|it| format!(" The requested time range has {}.", values(it)));
+                kept_values.map(|kept| format!(" The requested time range has {}.", values(kept)));
             let text = format!(
                 "Backup {} is from {}. The fingerprints of {} match.{}",
                 backup.id,
@@ -132,17 +132,21 @@ pub fn table(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> String 
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.set_header(["ID", "TIME", "SIZE", "VALUES", "VERIFIED", "RESTORE TIME"]);
-    for it in &all {
-        let id =
-            format!("{}{}", escape_untrusted(&it.id), if current.contains(it) { "" } else { " *" });
-        let (verified, took) = it.verified.map_or(("never".to_owned(), "-".to_owned()), |it| {
-            (format_time(it.time), seconds(it.restore_seconds))
-        });
+    for summary in &all {
+        let id = format!(
+            "{}{}",
+            escape_untrusted(&summary.id),
+            if current.contains(summary) { "" } else { " *" }
+        );
+        let (verified, took) =
+            summary.verified.map_or(("never".to_owned(), "-".to_owned()), |drill| {
+                (format_time(drill.time), seconds(drill.restore_seconds))
+            });
         table.add_row([
             id,
-            format_time(it.time),
-            bytes(it.bytes),
-            it.values.to_string(),
+            format_time(summary.time),
+            bytes(summary.bytes),
+            summary.values.to_string(),
             verified,
             took,
         ]);
@@ -160,7 +164,7 @@ pub fn table(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> String 
 pub fn summary_json(backup: &BackupSummary) -> Value {
     let verified = backup
         .verified
-        .map(|it| json!({ "time": format_time(it.time), "restore_seconds": it.restore_seconds }));
+        .map(|drill| json!({ "time": format_time(drill.time), "restore_seconds": drill.restore_seconds }));
     json!({
         "id": backup.id,
         "time": format_time(backup.time),
@@ -185,15 +189,17 @@ pub fn result_json(result: &BackupResult) -> Value {
 
 /// Formats the lines of `status` about the backups of a cluster.
 pub(super) fn status(stack: &Stack, observed: &Observed, cluster: &str) -> String {
-    let age = |it: &BackupSummary| {
-        approximate_duration(observed.time.saturating_sub(it.time).max(0).unsigned_abs())
+    let age = |summary: &BackupSummary| {
+        approximate_duration(observed.time.saturating_sub(summary.time).max(0).unsigned_abs())
     };
     let line = |backup: &BackupSpec| {
         let all = cache::read_current(stack, observed, backup);
-        let verified =
-            all.iter().rfind(|it| it.verified.is_some()).map_or_else(|| "none".to_owned(), age);
-        let ages = all.last().map(|it| {
-            format!("age of the newest: {}; age of the newest verified: {verified}", age(it))
+        let verified = all
+            .iter()
+            .rfind(|summary| summary.verified.is_some())
+            .map_or_else(|| "none".to_owned(), age);
+        let ages = all.last().map(|newest| {
+            format!("age of the newest: {}; age of the newest verified: {verified}", age(newest))
         });
         wrap(
             &format!("Backups ({}): {}", backup.name, ages.unwrap_or_else(|| "none".to_owned())),
@@ -201,14 +207,14 @@ pub(super) fn status(stack: &Stack, observed: &Observed, cluster: &str) -> Strin
             "    ",
         ) + "\n"
     };
-    stack.backups.values().filter(|it| it.cluster == cluster).map(line).collect()
+    stack.backups.values().filter(|backup| backup.cluster == cluster).map(line).collect()
 }
 
 /// Returns the `backups` field of `status --json`.
 pub(super) fn status_json(stack: &Stack, observed: &Observed) -> Value {
     let entry = |backup: &BackupSpec| {
         let all = cache::read_current(stack, observed, backup);
-        let verified = all.iter().rfind(|it| it.verified.is_some());
+        let verified = all.iter().rfind(|summary| summary.verified.is_some());
         (
             backup.name.clone(),
             json!({ "newest": all.last().map(summary_json), "newest_verified": verified.map(summary_json) }),

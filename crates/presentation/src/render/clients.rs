@@ -25,9 +25,10 @@ type Ports = Vec<(ClientProtocol, u16)>;
 
 /// Returns the Services to read for [`summary`], because Kubernetes assigns their node ports and addresses.
 pub fn scope(stack: &Stack) -> ReadScope {
-    let exposed = stack.clusters.values().filter(|it| it.expose.kind != ExposeKind::ClusterIp);
+    let exposed =
+        stack.clusters.values().filter(|cluster| cluster.expose.kind != ExposeKind::ClusterIp);
     ReadScope {
-        gets: exposed.map(|it| services::client_key(stack, it)).collect(),
+        gets: exposed.map(|cluster| services::client_key(stack, cluster)).collect(),
         ..ReadScope::default()
     }
 }
@@ -46,7 +47,7 @@ pub fn summary(stack: &Stack, observed: &Observed, invocation: &Invocation) -> S
         let access = ClusterAccess { stack, cluster, ports: &ports };
         let rows = [
             access.inside(),
-            access.outside(service.map(|it| it.as_service())),
+            access.outside(service.map(|service| service.as_service())),
             access.login(invocation),
         ];
         for (label, value) in rows.concat() {
@@ -104,8 +105,8 @@ impl ClusterAccess<'_> {
             (ExposeKind::LoadBalancer, Some(service)) => {
                 let host = service.load_balancer_ip().or(service.load_balancer_host());
                 // The address is printed in a shell command. IPv6 addresses would need different quoting for each client.
-                let is_plain = |it: &&str| {
-                    it.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-'))
+                let is_plain = |host: &&str| {
+                    host.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-'))
                 };
                 let host = host.filter(is_plain);
                 let mut rows = match host {
@@ -121,7 +122,7 @@ impl ClusterAccess<'_> {
 
     fn node_ports(&self, service: ServiceView<'_>) -> Ports {
         let assigned = |(protocol, port): &(ClientProtocol, u16)| {
-            let entry = service.ports().find(|it| it.port() == Some(i64::from(*port)))?;
+            let entry = service.ports().find(|entry| entry.port() == Some(i64::from(*port)))?;
             Some((*protocol, u16::try_from(entry.node_port()?).ok()?))
         };
         self.ports.iter().filter_map(assigned).collect()

@@ -63,7 +63,9 @@ pub fn waiting(title: &str, what: &StepEventKind) -> String {
     if let StepEventKind::Waiting { done, total: of, counts, why } = what {
         parts.extend(why.iter().map(|reason| escape_untrusted(reason)));
         let counts = counts.iter().filter(|count| count.total > 1);
-        parts.extend(counts.map(|it| format!("{} of {} {}", it.done, it.total, it.label)));
+        parts.extend(
+            counts.map(|count| format!("{} of {} {}", count.done, count.total, count.label)),
+        );
         if parts.is_empty() {
             parts.push(format!("{done} of {of}"));
         }

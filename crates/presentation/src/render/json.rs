@@ -3,9 +3,7 @@
 
 use serde_json::{Value, json};
 use tsinfra_execution::apply::ApplyOutcome;
-use tsinfra_execution::apply::event::{
-    StepEvent, {self},
-};
+use tsinfra_execution::apply::event::{self, StepEvent};
 use tsinfra_execution::apply::progress_counts::ProgressCount;
 use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::k8s::object::ObjectKey;
@@ -184,8 +182,7 @@ pub fn event(plan: &Plan, event: &StepEvent) -> Value {
     let (level, kind, more) = match &event.kind {
         event::StepEventKind::Started => ("info", "apply_start", json!({})),
         event::StepEventKind::Waiting { done, total: of, counts, why } => {
-            let count =
-                |it: &ProgressCount| json!({ "what": it.label, "done": it.done, "of": it.total });
+            let count = |progress: &ProgressCount| json!({ "what": progress.label, "done": progress.done, "of": progress.total });
             let counts: Vec<Value> = counts.iter().map(count).collect();
             let more = json!({ "done": done, "of": of, "counts": counts, "why": why });
             ("info", "apply_progress", more)

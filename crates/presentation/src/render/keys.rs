@@ -41,7 +41,8 @@ pub fn markdown_table(keys: &[Key]) -> String {
             ("", _) | (_, ValueType::Keyword(_) | ValueType::Bool) => shape(key.value_type),
             (example, of) => format!("{}, e.g. `{example}`", brief_shape(of)),
         };
-        let only = key.engine.map_or_else(String::new, |it| format!(" Only for {}.", it.title()));
+        let only =
+            key.engine.map_or_else(String::new, |engine| format!(" Only for {}.", engine.title()));
         let default = if key.is_required { "required" } else { key.default };
         let cells = [value, format!("{}{only}", key.description), default.to_owned()];
         let cells = cells.map(|cell| cell.replace('|', "\\|")).join(" | ");

@@ -19,7 +19,8 @@ const GENERATED_ANNOTATIONS: [&str; 3] =
 pub fn plain(survey: &StackSurvey) -> Vec<Value> {
     let StackSurvey { stack, desired, observed, .. } = survey;
     let is_included = |(key, live): &(&ObjectKey, &LiveObject)| {
-        let is_listed = observed.inventory.as_ref().is_some_and(|it| it.items.contains_key(key));
+        let is_listed =
+            observed.inventory.as_ref().is_some_and(|inventory| inventory.items.contains_key(key));
         key.kind.is_managed()
             && !matches!(key.kind, Kind::Secret | Kind::PersistentVolumeClaim)
             && (is_listed
@@ -34,8 +35,8 @@ pub fn plain(survey: &StackSurvey) -> Vec<Value> {
             let variable = driver(stack.clusters[cluster].engine).info().cluster_id_variable;
             let id = observed
                 .stored_cluster_id(cluster)
-                .or(observed.topology(cluster).map(|it| &*it.cluster_id));
-            variable.zip(id).into_iter().for_each(|it| set_variable(&mut manifest, it));
+                .or(observed.topology(cluster).map(|topology| &*topology.cluster_id));
+            variable.zip(id).into_iter().for_each(|variable| set_variable(&mut manifest, variable));
         }
         manifest
     };
@@ -51,12 +52,13 @@ fn without_server_fields(key: &ObjectKey, live: &Value) -> Value {
         (!kept.is_empty()).then(|| (field.to_owned(), Value::Object(kept)))
     };
     let mut metadata = Map::from_iter([("name".to_owned(), json!(key.name))]);
-    metadata.extend(key.namespace.iter().map(|it| ("namespace".to_owned(), json!(it))));
+    metadata
+        .extend(key.namespace.iter().map(|namespace| ("namespace".to_owned(), json!(namespace))));
     metadata.extend(entries("labels", &|name, value| {
         !is_tsinfra_label(name, value.as_str().unwrap_or_default())
     }));
     metadata.extend(entries("annotations", &|name, _| {
-        !GENERATED_ANNOTATIONS.iter().any(|it| name.starts_with(it))
+        !GENERATED_ANNOTATIONS.iter().any(|prefix| name.starts_with(prefix))
     }));
 
     let mut manifest = live.as_object().cloned().unwrap_or_default();
@@ -68,7 +70,7 @@ fn without_server_fields(key: &ObjectKey, live: &Value) -> Value {
     ]);
     if let Some(spec) = manifest.get_mut("spec").and_then(Value::as_object_mut) {
         // An allocated address is valid only in this Kubernetes cluster. `None` marks a headless Service.
-        if spec.get("clusterIP").is_some_and(|it| it != "None") {
+        if spec.get("clusterIP").is_some_and(|address| address != "None") {
             spec.retain(|name, _| !name.starts_with("clusterIP"));
         }
         // The name of the PVC stays, so that a re-created volume binds to the same member.
@@ -82,7 +84,7 @@ fn without_server_fields(key: &ObjectKey, live: &Value) -> Value {
 /// Gives a variable of a StatefulSet's members a fixed value. The members read the cluster ID from the state, which is deleted.
 fn set_variable(set: &mut Value, (name, value): (&str, &str)) {
     let all = main_env_mut(&mut set["spec"]["template"]).into_iter().flatten();
-    for variable in all.filter(|it| it["name"] == name) {
+    for variable in all.filter(|variable| variable["name"] == name) {
         *variable = json!({ "name": name, "value": value });
     }
 }

@@ -60,7 +60,11 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
             count(sum.forget, "object")
         ),
     };
-    if plan.selection.as_ref().is_some_and(|it| it.steps_left_out + it.refusals_left_out > 0) {
+    if plan
+        .selection
+        .as_ref()
+        .is_some_and(|selection| selection.steps_left_out + selection.refusals_left_out > 0)
+    {
         let end = if plan.purpose == PlanPurpose::Destroy { " --destroy" } else { "" };
         let plain = plan.effective_invocation().command(&format!("plan STACK{end}"));
         let line = format!(
@@ -73,7 +77,7 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
 
 /// Formats the result of `stop`, `start` or `vacate`, from the empty plan that confirms it.
 pub fn conclusions(plan: &Plan) -> String {
-    plan.conclusions.iter().map(|it| format!("\n{}\n", wrap(it, "", ""))).collect()
+    plan.conclusions.iter().map(|conclusion| format!("\n{}\n", wrap(conclusion, "", ""))).collect()
 }
 
 /// Lists the steps that the allow-list does not cover, each with the kinds that would allow it.
@@ -86,7 +90,8 @@ pub fn not_allowed(plan: &Plan, steps: &[StepId], paint: Paint) -> String {
         count(steps.len(), "step")
     );
     for id in steps.iter().take(STEPS_SHOWN) {
-        let kinds = allowing_kinds(plan, id).iter().map(|it| it.join(",")).collect::<Vec<String>>();
+        let kinds =
+            allowing_kinds(plan, id).iter().map(|kinds| kinds.join(",")).collect::<Vec<String>>();
         let needs = if kinds.is_empty() {
             "always needs a person".to_owned()
         } else {
@@ -104,8 +109,8 @@ pub fn not_allowed(plan: &Plan, steps: &[StepId], paint: Paint) -> String {
 /// Returns the alternative lists of kinds that allow a step.
 pub(super) fn allowing_kinds(plan: &Plan, id: &StepId) -> Vec<Vec<&'static str>> {
     let effects = required_effects(plan, &plan.steps[id])
-        .map(|it| it.into_iter().map(StepKind::as_str).collect());
-    plan.repair_of(id).map(|it| vec![it.as_str()]).into_iter().chain(effects).collect()
+        .map(|kinds| kinds.into_iter().map(StepKind::as_str).collect());
+    plan.repair_of(id).map(|repair| vec![repair.as_str()]).into_iter().chain(effects).collect()
 }
 
 pub fn not_recorded(why: &str) -> String {

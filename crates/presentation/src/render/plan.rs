@@ -87,7 +87,7 @@ pub fn no_changes(plan: &Plan, paint: Paint) -> String {
         }
         PlanPurpose::Apply => {
             let is_unreachable =
-                |it: &DatabaseScope| !plan.basis.databases.contains_key(&it.cluster);
+                |database: &DatabaseScope| !plan.basis.databases.contains_key(&database.cluster);
             let caveat = if plan.databases.iter().any(is_unreachable) {
                 " (unverified: a database does not respond)"
             } else {
@@ -133,11 +133,11 @@ pub fn not_running_note(missing: &[String]) -> String {
 /// Returns the plan's heading, without the final colon.
 pub(super) fn heading(plan: &Plan) -> String {
     // A refused command has no steps.
-    let command = plan.requested_by.as_deref().and_then(|it| it.split(' ').next());
+    let command = plan.requested_by.as_deref().and_then(|line| line.split(' ').next());
     let what = match plan.purpose {
         _ if command == Some("eject") => "eject stack".to_owned(),
         _ if command == Some("restore") => "restore a database of stack".to_owned(),
-        _ if plan.backup_actions().any(|(_, it)| it.task == BackupTask::Check) => {
+        _ if plan.backup_actions().any(|(_, action)| action.task == BackupTask::Check) => {
             "verify a backup of stack".to_owned()
         }
         _ if plan.is_backup_command() || command == Some("backup") => "back up stack".to_owned(),
@@ -260,18 +260,19 @@ fn object(address: &str, change: &Change, with_reason: bool, style: Style) -> St
 
 /// Lists the renamed clusters, pools and tiers.
 fn moved(plan: &Plan) -> String {
-    let line = |it: &ResourceMove| format!("{}\n", wrap(&renamed(it), "  # ", "      "));
+    let line = |moved: &ResourceMove| format!("{}\n", wrap(&renamed(moved), "  # ", "      "));
     let lines: String = plan.moved.iter().map(line).collect();
     if lines.is_empty() { lines } else { format!("{lines}\n") }
 }
 
-pub(super) fn renamed(it: &ResourceMove) -> String {
-    format!("{} is renamed to {}; its objects keep their names", it.from, it.to)
+pub(super) fn renamed(moved: &ResourceMove) -> String {
+    format!("{} is renamed to {}; its objects keep their names", moved.from, moved.to)
 }
 
-pub(super) fn conflict(it: &FieldConflict) -> String {
-    let outcome = if it.is_forced { "will be overwritten" } else { "will not be overwritten" };
-    format!("{} {}: set by `{}`, {outcome}", it.object, it.field, it.manager)
+pub(super) fn conflict(conflict: &FieldConflict) -> String {
+    let outcome =
+        if conflict.is_forced { "will be overwritten" } else { "will not be overwritten" };
+    format!("{} {}: set by `{}`, {outcome}", conflict.object, conflict.field, conflict.manager)
 }
 
 fn conflicts(plan: &Plan) -> String {

@@ -67,8 +67,8 @@ const DRY_RUNS: &str = "  # Server-side dry runs require write permissions. If y
      and the plan reports which changes it could not validate.\n";
 
 fn head(kind: &str, name: &str, namespace: Option<&String>) -> String {
-    let namespace =
-        namespace.map_or_else(String::new, |it| format!("  namespace: {}\n", json!(it)));
+    let namespace = namespace
+        .map_or_else(String::new, |namespace| format!("  namespace: {}\n", json!(namespace)));
     format!(
         "---\napiVersion: {API}/v1\nkind: {kind}\nmetadata:\n  name: {}\n{namespace}",
         json!(name)

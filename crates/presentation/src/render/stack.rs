@@ -166,7 +166,7 @@ fn write_tier(tier: &Tier, page: &mut TextBuffer) {
 
 fn heading(stack: &Stack, cluster: &Cluster) -> String {
     let engine = driver(cluster.engine);
-    let counts = engine.info().engine_counts.iter().map(|it| match it.kind {
+    let counts = engine.info().engine_counts.iter().map(|setting| match setting.kind {
         CountKind::SchemaReplicas => format!("schema replication {}", cluster.schema_replication),
         CountKind::DataReplicas => format!("data replication {}", cluster.data_replication),
         CountKind::Voters => count(cluster.voters as usize, engine.info().terms.voter),
@@ -188,11 +188,12 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     }
     let group = driver(cluster.engine).info().terms.group;
     for (name, database) in &cluster.databases {
-        let groups = database.groups.map(|it| format!(", {}", count(it as usize, group)));
+        let groups = database.groups.map(|groups| format!(", {}", count(groups as usize, group)));
         let options =
             database.options.iter().map(|(name, value)| [", ", name, " ", value].concat());
-        let keep =
-            database.retention_days.map(|it| format!(", retention {}", count(it as usize, "day")));
+        let keep = database
+            .retention_days
+            .map(|days| format!(", retention {}", count(days as usize, "day")));
         page.line(
             1,
             &format!(
@@ -207,7 +208,8 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     }
     page.line(1, &format!("client access: {}", clients(cluster)));
     if !cluster.expose.ports.is_empty() {
-        let words: Vec<&str> = cluster.expose.ports.iter().map(|it| it.as_str()).collect();
+        let words: Vec<&str> =
+            cluster.expose.ports.iter().map(|protocol| protocol.as_str()).collect();
         page.line(1, &format!("client protocols: {}", words.join(", ")));
     }
     page.pairs(1, "client Service annotations:", &cluster.expose.annotations);
@@ -368,7 +370,7 @@ fn taint(toleration: &Toleration) -> String {
     let Toleration { key, value, effect, toleration_seconds, .. } = toleration;
     let value = value.as_ref().map(|value| format!("={value}"));
     let effect = effect.as_ref().map(|effect| format!(":{effect}"));
-    let duration = toleration_seconds.map(|it| format!(" for {}", seconds(it.unsigned_abs())));
+    let duration = toleration_seconds.map(|time| format!(" for {}", seconds(time.unsigned_abs())));
     format!(
         "taint {}{}{}{}",
         key.as_deref().unwrap_or("<any key>"),

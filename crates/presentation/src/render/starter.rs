@@ -43,7 +43,7 @@ pub fn name(directory: &str, stem: &str) -> String {
     let full = if is_generic { directory.to_owned() } else { format!("{directory}-{stem}") };
     let full = full.to_lowercase().replace(['_', ' ', '.'], "-");
     let full = full.trim_matches('-');
-    let is_valid = |it: &char| it.is_ascii_alphanumeric() || *it == '-';
+    let is_valid = |character: &char| character.is_ascii_alphanumeric() || *character == '-';
     let kept: String = full.chars().filter(is_valid).take(NAME_MAX).collect();
     // Kubernetes reserves the namespaces that start with `kube-`.
     let kept = kept.trim_start_matches("kube-").trim_matches('-');
@@ -65,7 +65,7 @@ fn unformatted_text(starter: &StarterOptions) -> String {
     let (driver, title, word) = (driver(*engine), engine.title(), engine.as_str());
     // Control members need little space, so they get their own tier and cannot take a data volume.
     let has_control_pool = driver.info().voters_count().is_none()
-        && driver.info().roles.iter().any(|it| it.role == Role::Control);
+        && driver.info().roles.iter().any(|info| info.role == Role::Control);
     let tiers: Vec<(&str, &str)> = has_control_pool
         .then_some(("meta", "10Gi"))
         .into_iter()
@@ -153,7 +153,8 @@ fn storage(word: &str, disks: &VolumeSource, (tier, size, reclaim): (&str, &str,
                 text.push_str("# Replace the node names with your own. To list them, run `kubectl get nodes`.\n");
             }
             text.push_str("volumes = [\n");
-            let examples: Vec<String> = (1..=MEMBERS).map(|it| format!("worker-{it}")).collect();
+            let examples: Vec<String> =
+                (1..=MEMBERS).map(|number| format!("worker-{number}")).collect();
             let known = nodes.iter().chain(examples.iter().skip(nodes.len()));
             for node_name in known.take(MEMBERS) {
                 text.push_str(&format!(

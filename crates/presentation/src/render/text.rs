@@ -50,7 +50,7 @@ const GLUE: char = '\u{f8ff}';
 fn glue_commands(text: &str, max_width: usize) -> String {
     let parts = text.split('`').enumerate().map(|(at, part)| {
         let is_command =
-            at % 2 == 1 && ["tsinfra ", "kubectl "].iter().any(|it| part.starts_with(it));
+            at % 2 == 1 && ["tsinfra ", "kubectl "].iter().any(|program| part.starts_with(program));
         // Allow for two backticks and a punctuation mark.
         let fits = textwrap::core::display_width(part) + 3 <= max_width;
         if is_command && fits {

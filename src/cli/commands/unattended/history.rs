@@ -52,7 +52,7 @@ pub(crate) fn run(
     let all: History = read.map_err(CommandError::without_help)?;
     match options.run {
         Some(id) => {
-            let run = all.runs.iter().find(|it| it.id == id).ok_or_else(|| {
+            let run = all.runs.iter().find(|run| run.id == id).ok_or_else(|| {
                 let help = format!("run `{}` to list the runs", source.invocation.command("history STACK"));
                 CommandError::new(format!("the history of stack `{stack}` has no run {id}"), help)
             })?;

@@ -6,9 +6,7 @@ use crate::cli::exit::CommandError;
 use crate::cli::input::source;
 use crate::cli::options::{StackArgument, TargetOptions};
 use crate::cli::output::screen::Screen;
-use crate::cli::worlds::{
-    AccessMode, AnyWorld, {self},
-};
+use crate::cli::worlds::{self, AccessMode, AnyWorld};
 use crate::language::is_dns_label;
 use crate::plan::invocation::Invocation;
 use crate::stack::Target;

@@ -126,10 +126,10 @@ fn switch(
     }
     let actor = holder::name();
     let change = |control: &mut Control| {
-        control.pause = reason.map(|it| Pause {
+        control.pause = reason.map(|reason| Pause {
             actor: actor.clone(),
             since: world.now(),
-            reason: it.to_owned(),
+            reason: reason.to_owned(),
         });
         if reason.is_none() {
             control.forget_attempts();

@@ -43,7 +43,7 @@ impl EntryGraph {
         let category = |entry: &StepEntry<'_>| {
             let step = &plan.steps[entry.steps[0]];
             let verb = entry.title.split(' ').next().unwrap_or_default().to_owned();
-            (css_class(step), verb, step.action.object().map(|it| it.kind))
+            (css_class(step), verb, step.action.object().map(|key| key.kind))
         };
         let before = |entry: &StepEntry<'_>| {
             entry.after.iter().map(|number| entry_index(*number, entries)).collect()
@@ -66,10 +66,10 @@ impl EntryGraph {
         let mut categories = numbered(layers.iter().zip(&self.categories));
         for _ in 0..ROUNDS {
             let of = |neighbours: &BTreeSet<usize>| {
-                neighbours.iter().map(|it| categories[*it]).collect::<BTreeSet<_>>()
+                neighbours.iter().map(|entry| categories[*entry]).collect::<BTreeSet<_>>()
             };
             let finer = (0..categories.len())
-                .map(|it| (categories[it], of(&self.before[it]), of(&dependents[it])));
+                .map(|entry| (categories[entry], of(&self.before[entry]), of(&dependents[entry])));
             let finer = numbered(finer);
             let is_done = finer.iter().max() == categories.iter().max();
             categories = finer;
@@ -84,15 +84,18 @@ impl EntryGraph {
     /// Merges the boxes that have the same CSS class and the same direct dependencies and dependents.
     fn merged(&self, boxes: Vec<StepBox>) -> Vec<StepBox> {
         let after: Vec<BTreeSet<usize>> =
-            boxes.iter().map(|it| it.after.iter().copied().collect()).collect();
+            boxes.iter().map(|step_box| step_box.after.iter().copied().collect()).collect();
         let before = transitive_reduction(&after);
         let dependents = reversed(&before);
-        let effect = |it: usize| self.categories[boxes[it].entries[0]].0;
-        let same = numbered((0..boxes.len()).map(|it| (&before[it], &dependents[it], effect(it))));
+        let effect = |index: usize| self.categories[boxes[index].entries[0]].0;
+        let same = numbered(
+            (0..boxes.len()).map(|index| (&before[index], &dependents[index], effect(index))),
+        );
         let mut merged = group_into_boxes(&before, &same);
-        for it in &mut merged {
-            it.entries = it.entries.iter().flat_map(|one| &boxes[*one].entries).copied().collect();
-            it.entries.sort_unstable();
+        for step_box in &mut merged {
+            step_box.entries =
+                step_box.entries.iter().flat_map(|one| &boxes[*one].entries).copied().collect();
+            step_box.entries.sort_unstable();
         }
         merged
     }
@@ -102,7 +105,10 @@ impl EntryGraph {
 fn group_into_boxes(before: &[BTreeSet<usize>], numbers: &[usize]) -> Vec<StepBox> {
     let layers = layers(before);
     let mut groups: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-    numbers.iter().enumerate().for_each(|(entry, it)| groups.entry(*it).or_default().push(entry));
+    numbers
+        .iter()
+        .enumerate()
+        .for_each(|(entry, number)| groups.entry(*number).or_default().push(entry));
     let mut groups: Vec<Vec<usize>> = groups.into_values().collect();
     groups.sort_by_key(|group| (layers[group[0]], group[0]));
     let mut box_of_entry = vec![0; before.len()];
@@ -110,7 +116,11 @@ fn group_into_boxes(before: &[BTreeSet<usize>], numbers: &[usize]) -> Vec<StepBo
         group.iter().for_each(|entry| box_of_entry[*entry] = at);
     }
     let after = |group: &Vec<usize>| -> BTreeSet<usize> {
-        group.iter().flat_map(|entry| &before[*entry]).map(|it| box_of_entry[*it]).collect()
+        group
+            .iter()
+            .flat_map(|entry| &before[*entry])
+            .map(|dependency| box_of_entry[*dependency])
+            .collect()
     };
     let boxes = groups
         .into_iter()
@@ -122,7 +132,7 @@ fn group_into_boxes(before: &[BTreeSet<usize>], numbers: &[usize]) -> Vec<StepBo
 fn layers(before: &[BTreeSet<usize>]) -> Vec<usize> {
     let mut layers: Vec<usize> = Vec::with_capacity(before.len());
     for all in before {
-        layers.push(all.iter().map(|it| layers[*it] + 1).max().unwrap_or(0));
+        layers.push(all.iter().map(|dependency| layers[*dependency] + 1).max().unwrap_or(0));
     }
     layers
 }
@@ -131,7 +141,8 @@ fn transitive_reduction(before: &[BTreeSet<usize>]) -> Vec<BTreeSet<usize>> {
     let mut earlier: Vec<BTreeSet<usize>> = Vec::with_capacity(before.len());
     let mut transitive_reduction = Vec::with_capacity(before.len());
     for all in before {
-        let implied: BTreeSet<usize> = all.iter().flat_map(|it| &earlier[*it]).copied().collect();
+        let implied: BTreeSet<usize> =
+            all.iter().flat_map(|dependency| &earlier[*dependency]).copied().collect();
         transitive_reduction.push(all - &implied);
         earlier.push(all | &implied);
     }
@@ -142,8 +153,8 @@ fn transitive_reduction(before: &[BTreeSet<usize>]) -> Vec<BTreeSet<usize>> {
 fn reversed(before: &[BTreeSet<usize>]) -> Vec<BTreeSet<usize>> {
     let mut dependents = vec![BTreeSet::new(); before.len()];
     for (at, all) in before.iter().enumerate() {
-        all.iter().for_each(|it| {
-            dependents[*it].insert(at);
+        all.iter().for_each(|dependency| {
+            dependents[*dependency].insert(at);
         });
     }
     dependents

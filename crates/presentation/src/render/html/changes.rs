@@ -18,14 +18,15 @@ const FIELDS_MAX: usize = 5_000;
 const SHORT_MAX: usize = 60;
 
 pub(super) fn objects(plan: &Plan, full: bool) -> Markup {
-    let is_new = |it: &&Change| it.operation == ChangeOperation::Create;
-    let fields: usize = plan.changes.values().filter(is_new).map(|it| it.fields.len()).sum();
+    let is_new = |change: &&Change| change.operation == ChangeOperation::Create;
+    let fields: usize =
+        plan.changes.values().filter(is_new).map(|change| change.fields.len()).sum();
     let has_fields = full || fields <= FIELDS_MAX;
     html! {
         @if !plan.changes.is_empty() || !plan.moved.is_empty() {
             section aria-labelledby="changes" {
                 h2 #changes { (if plan.refusals.is_empty() { "Planned changes " } else { "Blocked changes " }) small { (plural(plan.changes.len(), "object")) } }
-                @for it in &plan.moved { p { (prose(&renamed(it))) "." } }
+                @for moved in &plan.moved { p { (prose(&renamed(moved))) "." } }
                 @if !has_fields {
                     p { "The " (plural(fields, "field")) " of new objects are omitted; use " code { "--full" } " to include them." }
                 }
@@ -46,7 +47,7 @@ pub(super) fn objects(plan: &Plan, full: bool) -> Markup {
                 }
                 @if !plan.conflicts.is_empty() {
                     h3 { "Fields set by other field managers" }
-                    ul.objects { @for it in &plan.conflicts { li { (prose(&conflict(it))) } } }
+                    ul.objects { @for field in &plan.conflicts { li { (prose(&conflict(field))) } } }
                 }
             }
         }
@@ -60,13 +61,13 @@ pub(super) fn drift(plan: &Plan) -> Markup {
                 h2 #drift { "Changed outside tsinfra since the last apply" }
                 p { "Each field shows the stack value, then the live value." }
                 ul.objects {
-                    @for it in &plan.drift {
+                    @for drift in &plan.drift {
                         li {
-                            @let class = if it.kind == DriftKind::Deleted { "goes" } else { "changes" };
+                            @let class = if drift.kind == DriftKind::Deleted { "goes" } else { "changes" };
                             span.sign.(class) { "drift" } " "
-                            code.address { (name(&it.object.to_string())) } " "
-                            span.about { (prose(&describe_drift(it))) }
-                            @if !it.fields.is_empty() { (fields(&it.fields)) }
+                            code.address { (name(&drift.object.to_string())) } " "
+                            span.about { (prose(&describe_drift(drift))) }
+                            @if !drift.fields.is_empty() { (fields(&drift.fields)) }
                         }
                     }
                 }
@@ -81,8 +82,8 @@ pub(super) fn state_updates(plan: &Plan) -> Markup {
             section aria-labelledby="learned" {
                 h2 #learned { "State updates" }
                 ul.objects {
-                    @for it in &plan.state_updates {
-                        li { code.address { (name(&it.address)) } " " span.about { (describe_state_update(it.kind)) } }
+                    @for update in &plan.state_updates {
+                        li { code.address { (name(&update.address)) } " " span.about { (describe_state_update(update.kind)) } }
                     }
                 }
             }
@@ -91,7 +92,7 @@ pub(super) fn state_updates(plan: &Plan) -> Markup {
 }
 
 fn operation(operation: ChangeOperation) -> Markup {
-    let known = OPERATIONS.into_iter().find(|(it, _, _)| *it == operation);
+    let known = OPERATIONS.into_iter().find(|(known, _, _)| *known == operation);
     let (_, sign, word) = known.unwrap_or((operation, "", ""));
     let class = match operation {
         ChangeOperation::Create | ChangeOperation::Adopt => "comes",
@@ -118,7 +119,7 @@ fn fields_of(change: &Change) -> Markup {
 }
 
 fn fields(fields: &[FieldChange]) -> Markup {
-    html! { ul.fields { @for it in fields { li { (field(it)) } } } }
+    html! { ul.fields { @for change in fields { li { (field(change)) } } } }
 }
 
 fn field(field: &FieldChange) -> Markup {

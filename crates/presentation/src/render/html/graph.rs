@@ -58,9 +58,10 @@ pub(super) fn figure(plan: &Plan, entries: &[StepEntry<'_>]) -> Markup {
     }
     let entry_graph = EntryGraph::new(plan, entries);
     let draw = |boxes: Option<Vec<StepBox>>| drawn(plan, entries, boxes?);
-    let exact = entry_graph.as_ref().and_then(|it| draw(it.group_exact()));
-    let fits = exact.as_ref().is_some_and(|it| it.layout.size.0 <= PAGE_WIDTH);
-    let similar = entry_graph.as_ref().filter(|_| !fits).and_then(|it| draw(it.group_similar()));
+    let exact = entry_graph.as_ref().and_then(|graph| draw(graph.group_exact()));
+    let fits = exact.as_ref().is_some_and(|drawing| drawing.layout.size.0 <= PAGE_WIDTH);
+    let similar =
+        entry_graph.as_ref().filter(|_| !fits).and_then(|graph| draw(graph.group_similar()));
     let is_exact = similar.is_none();
     let Some(drawn) = similar.or(exact) else {
         return html! {
@@ -89,17 +90,22 @@ pub(super) fn figure(plan: &Plan, entries: &[StepEntry<'_>]) -> Markup {
 
 /// Lays out the boxes, or returns `None` if there are too many edges.
 fn drawn(plan: &Plan, entries: &[StepEntry<'_>], boxes: Vec<StepBox>) -> Option<GraphDrawing> {
-    let texts = |it: &StepBox| -> BoxTexts {
-        it.entries.iter().take(MAX_STEPS_PER_BOX).map(|it| text(plan, &entries[*it])).collect()
+    let texts = |step_box: &StepBox| -> BoxTexts {
+        step_box
+            .entries
+            .iter()
+            .take(MAX_STEPS_PER_BOX)
+            .map(|entry| text(plan, &entries[*entry]))
+            .collect()
     };
     let texts: Vec<BoxTexts> = boxes.iter().map(texts).collect();
-    let height = |(texts, it): (&BoxTexts, &StepBox)| {
+    let height = |(texts, step_box): (&BoxTexts, &StepBox)| {
         let lines: usize = texts.iter().map(|(_, lines)| lines.len()).sum();
-        let lines = lines + usize::from(it.entries.len() > MAX_STEPS_PER_BOX);
+        let lines = lines + usize::from(step_box.entries.len() > MAX_STEPS_PER_BOX);
         f64::from(u32::try_from(lines).unwrap_or(u32::MAX)).mul_add(LINE, 2.0 * MARGIN)
     };
     let heights: Vec<f64> = texts.iter().zip(&boxes).map(height).collect();
-    let after: Vec<&[usize]> = boxes.iter().map(|it| it.after.as_slice()).collect();
+    let after: Vec<&[usize]> = boxes.iter().map(|step_box| step_box.after.as_slice()).collect();
     let layout = arrange(&heights, &after, PAGE_WIDTH)?;
     Some(GraphDrawing { boxes, texts, heights, layout })
 }

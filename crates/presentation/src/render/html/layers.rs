@@ -42,12 +42,16 @@ struct Vertex {
 pub(super) fn arrange(heights: &[f64], after: &[&[usize]], max_width: f64) -> Option<GraphLayout> {
     let mut vertices: Vec<Vertex> = Vec::new();
     for dependencies in after {
-        let layer = dependencies.iter().map(|it| vertices[*it].layer + 1).max().unwrap_or(0);
+        let layer = dependencies
+            .iter()
+            .map(|dependency| vertices[*dependency].layer + 1)
+            .max()
+            .unwrap_or(0);
         vertices.push(vertex(layer, WIDTH));
     }
     let mut routes = Vec::new();
     for (to, from) in
-        after.iter().enumerate().flat_map(|(to, all)| all.iter().map(move |it| (to, *it)))
+        after.iter().enumerate().flat_map(|(to, all)| all.iter().map(move |from| (to, *from)))
     {
         let mut route = vec![from];
         for layer in vertices[from].layer + 1..vertices[to].layer {
@@ -79,7 +83,8 @@ fn vertex(layer: usize, width: f64) -> Vertex {
 
 /// Sorts and positions the vertices of each row so that edges are short.
 fn position_rows(vertices: &mut [Vertex], rows: &mut [Vec<usize>], max_width: f64) {
-    let width = |row: &Vec<usize>| row.iter().map(|it| vertices[*it].width + GAP.0).sum::<f64>();
+    let width =
+        |row: &Vec<usize>| row.iter().map(|index| vertices[*index].width + GAP.0).sum::<f64>();
     let max_width = rows.iter().map(width).fold(max_width, f64::max);
     for row in rows.iter() {
         let targets = vec![0.0; row.len()];
@@ -90,15 +95,15 @@ fn position_rows(vertices: &mut [Vertex], rows: &mut [Vec<usize>], max_width: f6
         let order: Vec<usize> =
             if is_down { (0..rows.len()).collect() } else { (0..rows.len()).rev().collect() };
         for layer in order {
-            let target = |it: &usize| {
-                let vertex = &vertices[*it];
+            let target = |index: &usize| {
+                let vertex = &vertices[*index];
                 let is_ordered = sweep >= SWEEPS.0 && sweep + 1 < SWEEPS.0 + SWEEPS.1;
                 let neighbours: Vec<usize> = match (is_ordered, is_down) {
                     (true, _) => vertex.above.iter().chain(&vertex.below).copied().collect(),
                     (false, true) => vertex.above.clone(),
                     (false, false) => vertex.below.clone(),
                 };
-                let sum: f64 = neighbours.iter().map(|it| vertices[*it].center).sum();
+                let sum: f64 = neighbours.iter().map(|neighbour| vertices[*neighbour].center).sum();
                 #[expect(
                     clippy::cast_precision_loss,
                     reason = "the values are at most a few thousand"
@@ -106,11 +111,11 @@ fn position_rows(vertices: &mut [Vertex], rows: &mut [Vec<usize>], max_width: f6
                 if neighbours.is_empty() { vertex.center } else { sum / neighbours.len() as f64 }
             };
             let mut targets: Vec<(f64, usize)> =
-                rows[layer].iter().map(|it| (target(it), *it)).collect();
+                rows[layer].iter().map(|index| (target(index), *index)).collect();
             if sweep < SWEEPS.0 {
                 targets.sort_by(|one, other| one.0.total_cmp(&other.0));
             }
-            rows[layer] = targets.iter().map(|(_, it)| *it).collect();
+            rows[layer] = targets.iter().map(|(_, index)| *index).collect();
             let targets: Vec<f64> = targets.into_iter().map(|(target, _)| target).collect();
             spread(vertices, &rows[layer], targets, max_width);
         }
@@ -147,7 +152,7 @@ fn build_layout(
     rows: &[Vec<usize>],
     routes: &[Vec<usize>],
 ) -> GraphLayout {
-    let height = |it: &usize| heights.get(*it).copied().unwrap_or(0.0);
+    let height = |index: &usize| heights.get(*index).copied().unwrap_or(0.0);
     // The top and the bottom of each row.
     let (mut spans, mut top) = (Vec::new(), 1.0);
     for row in rows {
@@ -155,9 +160,11 @@ fn build_layout(
         spans.push((top, bottom));
         top = bottom + GAP.1;
     }
-    let edge = |side: f64| vertices.iter().map(move |it| side.mul_add(it.width / 2.0, it.center));
+    let edge = |side: f64| {
+        vertices.iter().map(move |vertex| side.mul_add(vertex.width / 2.0, vertex.center))
+    };
     let (left, right) = (edge(-1.0).fold(f64::MAX, f64::min), edge(1.0).fold(f64::MIN, f64::max));
-    let center = |it: usize| vertices[it].center - left + 1.0;
+    let center = |index: usize| vertices[index].center - left + 1.0;
     let path = |route: &Vec<usize>| {
         let first = route[0];
         let mut path =
@@ -174,7 +181,7 @@ fn build_layout(
     GraphLayout {
         size: (right - left + 2.0, top - GAP.1 + 1.0),
         corners: (0..heights.len())
-            .map(|it| (center(it) - WIDTH / 2.0, spans[vertices[it].layer].0))
+            .map(|index| (center(index) - WIDTH / 2.0, spans[vertices[index].layer].0))
             .collect(),
         lines: routes.iter().map(path).collect(),
     }

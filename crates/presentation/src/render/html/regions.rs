@@ -45,13 +45,14 @@ fn planned_moves<'a>(plan: &Plan, impact: &'a RegionImpact) -> Option<&'a MoveSu
 fn moves(impact: &RegionImpact, moving: &MoveSummary) -> Markup {
     let words = driver(impact.engine).info().terms;
     let mut transfers: BTreeMap<&str, Transfers> = BTreeMap::new();
-    for it in &moving.moves {
-        let sent = &mut transfers.entry(&it.from).or_default().sent;
-        *sent = (sent.0 + 1, sent.1.saturating_add(it.bytes));
-        let received = &mut transfers.entry(&it.to).or_default().received;
-        *received = (received.0 + 1, received.1.saturating_add(it.bytes));
+    for replica in &moving.moves {
+        let sent = &mut transfers.entry(&replica.from).or_default().sent;
+        *sent = (sent.0 + 1, sent.1.saturating_add(replica.bytes));
+        let received = &mut transfers.entry(&replica.to).or_default().received;
+        *received = (received.0 + 1, received.1.saturating_add(replica.bytes));
     }
-    let most = transfers.values().map(|it| it.sent.0.max(it.received.0)).max().unwrap_or(1);
+    let most =
+        transfers.values().map(|member| member.sent.0.max(member.received.0)).max().unwrap_or(1);
     let size = |size: u64| impact.bytes.map(|_| bytes(size));
     html! {
         table {
@@ -86,12 +87,12 @@ fn moves(impact: &RegionImpact, moving: &MoveSummary) -> Markup {
                     }
                 }
                 tbody {
-                    @for it in &moving.moves {
+                    @for replica in &moving.moves {
                         tr {
-                            th scope="row" { (it.region) }
-                            td { (name(&it.from)) }
-                            td { (name(&it.to)) }
-                            @if let Some(size) = size(it.bytes) { td { (size) } }
+                            th scope="row" { (replica.region) }
+                            td { (name(&replica.from)) }
+                            td { (name(&replica.to)) }
+                            @if let Some(size) = size(replica.bytes) { td { (size) } }
                         }
                     }
                 }

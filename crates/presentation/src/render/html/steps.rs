@@ -50,7 +50,7 @@ fn links(after: &[usize], all: &[StepEntry<'_>]) -> Markup {
     html! {
         @for (at, range) in ranges.split(", ").enumerate() {
             @if at > 0 { ", " }
-            @let first = range.split('-').next().and_then(|it| it.parse().ok()).unwrap_or(1);
+            @let first = range.split('-').next().and_then(|number| number.parse().ok()).unwrap_or(1);
             a href={ "#step-" (all[entry_index(first, all)].first) } { (range) }
         }
     }
@@ -63,7 +63,7 @@ pub(super) fn entry_index(number: usize, all: &[StepEntry<'_>]) -> usize {
 
 /// Returns a step's CSS class, which shows whether it creates, changes, deletes or only waits.
 pub(super) fn css_class(step: &Step) -> &'static str {
-    let is_restart = step.action.object().is_some_and(|it| it.kind == Kind::Pod);
+    let is_restart = step.action.object().is_some_and(|key| key.kind == Kind::Pod);
     match step.action {
         _ if step.risk == Risk::Deletes => "goes",
         Action::Create { .. } => "comes",

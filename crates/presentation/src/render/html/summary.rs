@@ -67,7 +67,7 @@ fn verdict(plan: &Plan) -> Markup {
 /// Renders the totals, most important first.
 fn totals(plan: &Plan) -> Markup {
     let sum = plan.summary();
-    let number = |it: usize| format_thousands(u64::try_from(it).unwrap_or(u64::MAX));
+    let number = |count: usize| format_thousands(u64::try_from(count).unwrap_or(u64::MAX));
     let always = matches!(plan.purpose, PlanPurpose::Apply | PlanPurpose::Destroy);
     let objects = [
         (sum.add, "to add", always, "comes"),

@@ -34,7 +34,7 @@ pub(crate) fn rows(plan: &Plan, impact: &Impact) -> [(&'static str, String); 6] 
     let irreversible = impact
         .irreversible
         .as_ref()
-        .map(|it| format!("from step {}, because {}", it.number, it.reason));
+        .map(|step| format!("from step {}, because {}", step.number, step.reason));
     [
         ("Restarts", or_none(impact.restarts > 0, count(impact.restarts, "member"))),
         ("Downtime", disruption(impact).unwrap_or_else(|| "none expected".to_owned())),
@@ -64,8 +64,11 @@ pub(crate) fn disruption(impact: &Impact) -> Option<String> {
     });
     let during =
         [(impact.interrupting_restarts, "restart"), (impact.interrupting_moves, "data move")];
-    let during: Vec<String> =
-        during.iter().filter(|it| it.0 > 0).map(|(number, what)| count(*number, what)).collect();
+    let during: Vec<String> = during
+        .iter()
+        .filter(|(number, _)| *number > 0)
+        .map(|(number, what)| count(*number, what))
+        .collect();
     let failures = (!during.is_empty())
         .then(|| format!("some reads and writes can fail during {}", during.join(" and ")));
     let parts: Vec<String> = [stopped, down, failures].into_iter().flatten().collect();

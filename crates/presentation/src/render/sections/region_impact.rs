@@ -27,7 +27,7 @@ pub(crate) fn format_impact(plan: &Plan, impact: &RegionImpact, is_full: bool) -
     let RegionImpact { cluster, groups, replicas, members, joining, departing: leaving, .. } =
         impact;
     let words = driver(impact.engine).info().terms;
-    let size = impact.bytes.map(|it| format!(" ({})", bytes(it))).unwrap_or_default();
+    let size = impact.bytes.map(|size| format!(" ({})", bytes(size))).unwrap_or_default();
     let added = match joining {
         0 => None,
         1 => Some("1 member will be added".to_owned()),
@@ -86,7 +86,10 @@ pub(crate) fn format_impact(plan: &Plan, impact: &RegionImpact, is_full: bool) -
             write_wrapped(&mut text, &format!("{line}."), "  ", "  ");
         }
         impact.forecast.iter().for_each(|forecast| write_forecast_table(&mut text, forecast));
-        impact.moving.iter().for_each(|it| write_move_details(&mut text, impact, it, rebalances));
+        impact
+            .moving
+            .iter()
+            .for_each(|moving| write_move_details(&mut text, impact, moving, rebalances));
     }
     text
 }
@@ -204,7 +207,7 @@ fn duration(impact: &RegionImpact, moving: &MoveSummary) -> String {
 /// Formats a range, such as `2 to 13 minutes` or `45 seconds to 2 minutes`.
 fn format_range(least: &str, most: &str) -> String {
     let unit =
-        |span: &str| span.split(' ').next_back().map(|it| it.trim_end_matches('s').to_owned());
+        |span: &str| span.split(' ').next_back().map(|unit| unit.trim_end_matches('s').to_owned());
     match least.split_once(' ') {
         _ if least == most => most.to_owned(),
         Some((number, _)) if unit(least) == unit(most) => format!("{number} to {most}"),

@@ -192,7 +192,7 @@ fn warning(step: &Step) -> Option<String> {
     match step.risk {
         Risk::None => None,
         // The title already mentions the restart.
-        Risk::Restarts if step.action.object().is_some_and(|it| it.kind == Kind::Pod) => None,
+        Risk::Restarts if step.action.object().is_some_and(|key| key.kind == Kind::Pod) => None,
         Risk::Moves if matches!(step.until, Until::Database { .. }) => match &step.action {
             Action::Execute { database, .. } => {
                 Some(driver(database.engine).info().move_description.to_owned())

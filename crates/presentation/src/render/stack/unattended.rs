@@ -37,10 +37,14 @@ pub(super) fn write(stack: &Stack, page: &mut TextBuffer) {
     }
     for backup in stack.backups.values() {
         for (what, schedule) in [("backup", &backup.schedule), ("drill", &backup.drill)] {
-            schedule.iter().for_each(|it| {
+            schedule.iter().for_each(|schedule| {
                 page.line(
                     1,
-                    &format!("{what} of {}: `{it}` in {}", backup.address(), unattended.timezone),
+                    &format!(
+                        "{what} of {}: `{schedule}` in {}",
+                        backup.address(),
+                        unattended.timezone
+                    ),
                 )
             });
         }
@@ -48,7 +52,7 @@ pub(super) fn write(stack: &Stack, page: &mut TextBuffer) {
     unattended
         .notify_secret
         .iter()
-        .for_each(|it| page.line(1, &format!("webhook from Secret `{it}`")));
+        .for_each(|secret| page.line(1, &format!("webhook from Secret `{secret}`")));
     if !unattended.pull_secrets.is_empty() {
         page.line(1, &format!("image pull secrets: {}", unattended.pull_secrets.join(", ")));
     }

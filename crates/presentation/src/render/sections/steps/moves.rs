@@ -35,7 +35,7 @@ pub(super) fn collapsed_entry<'a>(
         .flat_map(|moving| &moving.moves)
         .filter(|one| groups.contains(&one.region))
         .collect();
-    let word = impact.map_or("region replica", |it| driver(it.engine).info().terms.replica);
+    let word = impact.map_or("region replica", |impact| driver(impact.engine).info().terms.replica);
     let size = moves.iter().fold(0_u64, |sum, one| sum.saturating_add(one.bytes));
     let size = if size > 0 { format!(" ({})", bytes(size)) } else { String::new() };
     let members = |endpoint: fn(&RegionMove) -> &str| {
