@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use serde_json::json;
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use tsinfra::k8s::fields::hex;
 use tsinfra::plan::selection::Selection;
 use tsinfra::sandbox::SimCluster;
 use tsinfra::world::World as _;
@@ -312,14 +314,33 @@ fn plan_case(case: &Case, snapshots: &mut SnapshotCache) -> Plan {
     .unwrap()
 }
 
+/// The cases whose `plan.json` keeps its manifests. No other pair covers more kinds or fields.
+const WITH_MANIFESTS: [&str; 2] = ["first-apply", "certificates-first-apply"];
+
+/// Replaces the fields of each new object with their count and digest. The file becomes short
+/// enough to review, and a changed manifest still fails the test.
+fn omit_manifests(plan: &mut Value) {
+    for resource in plan["resource_changes"].as_array_mut().unwrap() {
+        if resource["change"]["actions"] == json!(["create"]) {
+            let fields = &mut resource["change"]["fields"];
+            let count = fields.as_array().unwrap().len();
+            let digest = hex(&Sha256::digest(fields.to_string()));
+            *fields = json!(format!("({count} omitted, sha256 {})", &digest[..16]));
+        }
+    }
+}
+
 /// Renders one golden file, without the parts that change with every release.
-fn golden(plan: &Plan, file: &str) -> String {
+fn golden(case: &Case, plan: &Plan, file: &str) -> String {
     match file {
         "plan.txt" => render::plan::plan(plan, render::plan::Style::default()),
         "graph.dot" => render::graph::dot(plan),
         "plan.json" => {
             let mut value = render::json::plan(plan);
             value["tsinfra_version"] = json!("(this one)");
+            if !WITH_MANIFESTS.contains(&case.name) {
+                omit_manifests(&mut value);
+            }
             serde_json::to_string_pretty(&value).unwrap() + "\n"
         }
         "plan.html" => {
@@ -341,7 +362,7 @@ fn plans_match_golden_files() {
         let stacks = files.iter().filter_map(|file| Some(stack(&fs::read_to_string(file).ok()?)));
         required_permissions::assert_granted(case.name, &plan, &stacks.collect::<Vec<Stack>>());
         for file in ["plan.txt"].iter().chain(case.extra_goldens) {
-            goldens.push((cases_dir().join(case.name).join(file), golden(&plan, file)));
+            goldens.push((cases_dir().join(case.name).join(file), golden(case, &plan, file)));
         }
     }
     golden_file::assert_all_match(&goldens);
