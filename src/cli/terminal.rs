@@ -230,7 +230,7 @@ impl EventPrinter<'_> {
                 if json {
                     screen.json_line(&render::json::conclusions(plan))
                 } else {
-                    screen.print(&render::outcome::conclusions(plan))
+                    screen.print(&render::plan::conclusions(plan))
                 }
             }
             ReconcileEvent::Converged(plan) if !json && !plan.missing.is_empty() => {

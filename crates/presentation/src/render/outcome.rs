@@ -75,11 +75,6 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
     text
 }
 
-/// Formats the result of `stop`, `start` or `vacate`, from the empty plan that confirms it.
-pub fn conclusions(plan: &Plan) -> String {
-    plan.conclusions.iter().map(|conclusion| format!("\n{}\n", wrap(conclusion, "", ""))).collect()
-}
-
 /// Lists the steps that the allow-list does not cover, each with the kinds that would allow it.
 pub fn not_allowed(plan: &Plan, steps: &[StepId], paint: Paint) -> String {
     let order = plan.order().unwrap_or_default();

@@ -8,14 +8,14 @@ use std::fmt::Write as _;
 use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::DatabaseScope;
-use tsinfra_model::plan::{
-    Change, ChangeOperation, Connection, FieldConflict, Plan, PlanPurpose, PlanSummary,
-};
+use tsinfra_model::plan::drift::StateUpdateKind;
+use tsinfra_model::plan::{Change, ChangeOperation, Connection, FieldConflict, Plan, PlanPurpose};
 use tsinfra_model::stack::ResourceMove;
 
 use super::paint::Paint;
+pub use super::sections::impact::{deleted_amount, moved_amount};
 use super::sections::{drift, impact, region_impact, steps, values};
-use super::text::{NAME_MAX, WIDTH, bytes, count, escape_untrusted, truncate, wrap};
+use super::text::{NAME_MAX, WIDTH, count, escape_untrusted, truncate, wrap};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Style {
@@ -27,7 +27,7 @@ pub struct Style {
 pub fn plan(plan: &Plan, style: Style) -> String {
     let mut text = drift::section(plan, style.paint);
     if plan.purpose == PlanPurpose::Refresh {
-        text.push_str(&drift::state_updates(plan, style.paint));
+        text.push_str(&state_updates(plan, style.paint));
         text.push_str(&blocked(plan, style.paint));
         text.push_str(&notes(plan));
         return text;
@@ -79,7 +79,7 @@ pub fn no_changes(plan: &Plan, paint: Paint) -> String {
     }
     let what = paint.strong("No changes.");
     if !plan.conclusions.is_empty() {
-        return format!("{what}\n{}", super::outcome::conclusions(plan));
+        return format!("{what}\n{}", conclusions(plan));
     }
     let (mut text, verb) = match plan.purpose {
         PlanPurpose::Apply if !plan.missing.is_empty() => {
@@ -114,6 +114,38 @@ pub fn no_changes(plan: &Plan, paint: Paint) -> String {
         let due = format!("The stack's state is missing or out of date; `{verb}` will update it.");
         let _ = writeln!(text, "{}", wrap(&due, "", ""));
     }
+    text
+}
+
+/// Formats the result of `stop`, `start` or `vacate`, from the empty plan that confirms it.
+pub fn conclusions(plan: &Plan) -> String {
+    plan.conclusions.iter().map(|conclusion| format!("\n{}\n", wrap(conclusion, "", ""))).collect()
+}
+
+/// Formats the plan of `--refresh-only`, which changes only the state.
+fn state_updates(plan: &Plan, paint: Paint) -> String {
+    if plan.state_updates.is_empty() {
+        return no_changes(plan, paint);
+    }
+    let head = format!(
+        "Plan to update the state of stack `{}` in namespace `{}` {}:",
+        plan.stack,
+        plan.namespace,
+        describe_target(plan)
+    );
+    let mut text = format!("{}\n\n", wrap(&head, "", ""));
+    for update in &plan.state_updates {
+        let sign = match update.kind {
+            StateUpdateKind::Added => paint.added("+"),
+            StateUpdateKind::Removed => paint.removed("-"),
+            StateUpdateKind::IdentityChanged | StateUpdateKind::InSync => paint.changed("~"),
+        };
+        let address = escape_untrusted(&truncate(&update.address, NAME_MAX));
+        let line = format!("{address}  {}", drift::describe_state_update(update.kind));
+        text.push_str(&wrap(&line, &format!("  {sign} "), "      "));
+        text.push('\n');
+    }
+    text.push_str("\nOnly the stack's state will be updated.\n");
     text
 }
 
@@ -356,26 +388,6 @@ pub(super) fn partial_plan_note(plan: &Plan) -> Option<String> {
 /// non-zero count stands out.
 pub fn optional_count(number: usize, word: &str) -> String {
     if number == 0 { String::new() } else { format!(" {number} {word},") }
-}
-
-pub fn moved_amount(sum: &PlanSummary) -> String {
-    match (sum.bytes_moved, sum.moves_unknown_amount) {
-        (0, true) => "an unknown amount".to_owned(),
-        (known, true) => format!("{} plus an unknown amount", bytes(known)),
-        (known, false) => bytes(known),
-    }
-}
-
-/// Formats the amount of data that a plan deletes. A volume counts with its full capacity, because its usage is unknown.
-pub fn deleted_amount(sum: &PlanSummary) -> String {
-    let volumes =
-        format!("{} ({})", count(sum.volumes_deleted, "volume"), bytes(sum.bytes_deleted));
-    match (sum.volumes_deleted, sum.deletes_unknown_amount) {
-        (0, true) => "an unknown amount".to_owned(),
-        (0, false) => bytes(0),
-        (_, true) => format!("{volumes} plus an unknown amount in the database"),
-        (_, false) => volumes,
-    }
 }
 
 /// Formats a plan's `Plan:` and `Steps:` summary lines, which scripts may search for.

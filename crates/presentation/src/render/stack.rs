@@ -1,7 +1,5 @@
 //! Formats every setting of a stack as text, with defaults filled in.
 
-mod unattended;
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -14,8 +12,8 @@ use tsinfra_model::k8s::fields::path::variable_of;
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::plan::redact::REDACTED;
 use tsinfra_model::stack::{
-    Cluster, ExposeKind, PodIdentity, Pool, PrepareMode, Reclaim, Recycle, RunAsUser, Stack,
-    Storage, Target, Tier, TierKind, Toleration, VolumeBindingMode,
+    Cluster, ExposeKind, PodIdentity, Pool, PrepareMode, Reclaim, Recycle, Repair, RunAsUser,
+    Stack, Storage, Target, Tier, TierKind, Toleration, VolumeBindingMode,
 };
 use tsinfra_planning::desired::{members, pod};
 
@@ -47,7 +45,7 @@ pub fn text(stack: &Stack) -> String {
         page.line(0, &heading(stack, cluster));
         write_cluster(stack, cluster, &mut page);
     }
-    unattended::write(stack, &mut page);
+    write_unattended(stack, &mut page);
     page.0
 }
 
@@ -386,5 +384,59 @@ fn clients(cluster: &Cluster) -> String {
         ExposeKind::NodePort(Some(port)) => format!("NodePort {port} on every node"),
         ExposeKind::NodePort(None) => "a NodePort assigned by Kubernetes".to_owned(),
         ExposeKind::LoadBalancer => "a LoadBalancer Service".to_owned(),
+    }
+}
+
+/// Writes `[unattended]` and the schedules that depend on it.
+fn write_unattended(stack: &Stack, page: &mut TextBuffer) {
+    let Some(unattended) = &stack.unattended else { return };
+    page.blank_line();
+    page.line(
+        0,
+        &format!(
+            "Unattended runs: every {}, image {}",
+            seconds(unattended.every_seconds),
+            unattended.image
+        ),
+    );
+    let allowed: Vec<&str> = unattended.allow.iter().copied().map(Repair::as_str).collect();
+    page.line(
+        1,
+        &format!(
+            "allow: {}",
+            if allowed.is_empty() { "nothing".to_owned() } else { allowed.join(", ") }
+        ),
+    );
+    let window = unattended.window.as_ref().map_or("any time".to_owned(), ToString::to_string);
+    page.line(1, &format!("maintenance window: {window}"));
+    if unattended.allow.contains(&Repair::ReplaceMember) {
+        page.line(
+            1,
+            &format!(
+                "replace a member {} after its Node is deleted",
+                seconds(unattended.replace_after_seconds)
+            ),
+        );
+    }
+    for backup in stack.backups.values() {
+        for (what, schedule) in [("backup", &backup.schedule), ("drill", &backup.drill)] {
+            schedule.iter().for_each(|schedule| {
+                page.line(
+                    1,
+                    &format!(
+                        "{what} of {}: `{schedule}` in {}",
+                        backup.address(),
+                        unattended.timezone
+                    ),
+                )
+            });
+        }
+    }
+    unattended
+        .notify_secret
+        .iter()
+        .for_each(|secret| page.line(1, &format!("webhook from Secret `{secret}`")));
+    if !unattended.pull_secrets.is_empty() {
+        page.line(1, &format!("image pull secrets: {}", unattended.pull_secrets.join(", ")));
     }
 }

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::step::{Action, Risk, Step};
 
-use super::steps::{css_class, entry_index};
 use crate::render::sections::steps::StepEntry;
 
 /// The maximum number of boxes. More would be unreadable, and the transitive reduction compares all pairs.
@@ -168,4 +168,24 @@ fn numbered<T: Ord>(values: impl Iterator<Item = T>) -> Vec<usize> {
         *known.entry(value).or_insert(next)
     };
     values.map(number).collect()
+}
+
+/// Returns the index of the entry that contains the step with this number.
+pub(super) fn entry_index(number: usize, all: &[StepEntry<'_>]) -> usize {
+    all.partition_point(|entry| entry.first <= number).saturating_sub(1)
+}
+
+/// Returns a step's CSS class, which shows whether it creates, changes, deletes or only waits.
+pub(super) fn css_class(step: &Step) -> &'static str {
+    let is_restart = step.action.object().is_some_and(|key| key.kind == Kind::Pod);
+    match step.action {
+        _ if step.risk == Risk::Deletes => "goes",
+        Action::Create { .. } => "comes",
+        Action::Await => "waits",
+        Action::Delete { .. } if !is_restart => "goes",
+        Action::DeleteEmptySet { .. }
+        | Action::Purge { .. }
+        | Action::DeleteCompletedJob { .. } => "goes",
+        _ => "changes",
+    }
 }

@@ -6,9 +6,9 @@ use maud::{Markup, html};
 use textwrap::core::display_width;
 use tsinfra_model::plan::Plan;
 
-use super::boxes::{EntryGraph, StepBox};
+use super::boxes::{EntryGraph, StepBox, css_class};
 use super::layers::{GraphLayout, WIDTH, arrange};
-use super::steps::css_class;
+
 use super::words::plural;
 use crate::render::sections::steps::StepEntry;
 use crate::render::text::escape_untrusted;

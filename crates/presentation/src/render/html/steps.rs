@@ -1,10 +1,9 @@
 //! The steps section of the HTML page: a graph and an equivalent list.
 
 use maud::{Markup, html};
-use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::Plan;
-use tsinfra_model::plan::step::{Action, Risk, Step};
 
+use super::boxes::{css_class, entry_index};
 use super::graph;
 use super::words::{plural, prose};
 use crate::render::sections::steps::{StepEntry, entries, heading, ranges};
@@ -53,25 +52,5 @@ fn links(after: &[usize], all: &[StepEntry<'_>]) -> Markup {
             @let first = range.split('-').next().and_then(|number| number.parse().ok()).unwrap_or(1);
             a href={ "#step-" (all[entry_index(first, all)].first) } { (range) }
         }
-    }
-}
-
-/// Returns the index of the entry that contains the step with this number.
-pub(super) fn entry_index(number: usize, all: &[StepEntry<'_>]) -> usize {
-    all.partition_point(|entry| entry.first <= number).saturating_sub(1)
-}
-
-/// Returns a step's CSS class, which shows whether it creates, changes, deletes or only waits.
-pub(super) fn css_class(step: &Step) -> &'static str {
-    let is_restart = step.action.object().is_some_and(|key| key.kind == Kind::Pod);
-    match step.action {
-        _ if step.risk == Risk::Deletes => "goes",
-        Action::Create { .. } => "comes",
-        Action::Await => "waits",
-        Action::Delete { .. } if !is_restart => "goes",
-        Action::DeleteEmptySet { .. }
-        | Action::Purge { .. }
-        | Action::DeleteCompletedJob { .. } => "goes",
-        _ => "changes",
     }
 }

@@ -6,8 +6,8 @@ use tsinfra_model::wording::{capitalized, format_thousands};
 
 use super::words::{name, prose};
 use crate::render::paint::Paint;
-use crate::render::plan::{deleted_amount, heading, moved_amount, no_changes, refusals_heading};
-use crate::render::sections::impact;
+use crate::render::plan::{heading, no_changes, refusals_heading};
+use crate::render::sections::impact::{self, deleted_amount, moved_amount};
 use crate::render::text::unwrap_lines;
 
 pub(super) fn title(plan: &Plan) -> String {

@@ -7,7 +7,6 @@ use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::drift::{Drift, DriftKind, StateUpdateKind};
 
 use crate::render::paint::Paint;
-use crate::render::plan::{describe_target, no_changes};
 use crate::render::sections::values;
 use crate::render::text::{NAME_MAX, escape_untrusted, truncate, wrap};
 
@@ -67,32 +66,6 @@ fn changed_by(drift: &Drift) -> String {
         Some(names) => format!("was changed by {}", names.join(", ")),
         None => "was changed".to_owned(),
     }
-}
-
-pub fn state_updates(plan: &Plan, paint: Paint) -> String {
-    if plan.state_updates.is_empty() {
-        return no_changes(plan, paint);
-    }
-    let head = format!(
-        "Plan to update the state of stack `{}` in namespace `{}` {}:",
-        plan.stack,
-        plan.namespace,
-        describe_target(plan)
-    );
-    let mut text = format!("{}\n\n", wrap(&head, "", ""));
-    for update in &plan.state_updates {
-        let sign = match update.kind {
-            StateUpdateKind::Added => paint.added("+"),
-            StateUpdateKind::Removed => paint.removed("-"),
-            StateUpdateKind::IdentityChanged | StateUpdateKind::InSync => paint.changed("~"),
-        };
-        let address = escape_untrusted(&truncate(&update.address, NAME_MAX));
-        let line = format!("{address}  {}", describe_state_update(update.kind));
-        text.push_str(&wrap(&line, &format!("  {sign} "), "      "));
-        text.push('\n');
-    }
-    text.push_str("\nOnly the stack's state will be updated.\n");
-    text
 }
 
 /// Describes a state update, as a clause that follows the object's address.

@@ -1,11 +1,10 @@
 //! The summary of restarts, downtime, data loss and duration that ends a plan, both in text and in HTML.
 
-use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::impact::Impact;
+use tsinfra_model::plan::{Plan, PlanSummary};
 use tsinfra_model::wording::summarize_names;
 
-use crate::render::plan::{deleted_amount, moved_amount};
-use crate::render::text::{count, seconds, wrap};
+use crate::render::text::{bytes, count, seconds, wrap};
 
 const LABEL_WIDTH: usize = 15;
 
@@ -80,5 +79,25 @@ fn format_estimate(time: u64) -> String {
     match time {
         ..45 => "less than 1m".to_owned(),
         _ => format!("about {}", seconds(time.saturating_add(30) / 60 * 60)),
+    }
+}
+
+pub fn moved_amount(sum: &PlanSummary) -> String {
+    match (sum.bytes_moved, sum.moves_unknown_amount) {
+        (0, true) => "an unknown amount".to_owned(),
+        (known, true) => format!("{} plus an unknown amount", bytes(known)),
+        (known, false) => bytes(known),
+    }
+}
+
+/// Formats the amount of data that a plan deletes. A volume counts with its full capacity, because its usage is unknown.
+pub fn deleted_amount(sum: &PlanSummary) -> String {
+    let volumes =
+        format!("{} ({})", count(sum.volumes_deleted, "volume"), bytes(sum.bytes_deleted));
+    match (sum.volumes_deleted, sum.deletes_unknown_amount) {
+        (0, true) => "an unknown amount".to_owned(),
+        (0, false) => bytes(0),
+        (_, true) => format!("{volumes} plus an unknown amount in the database"),
+        (_, false) => volumes,
     }
 }

@@ -1,20 +1,23 @@
 //! Formats the steps of a plan as a numbered list in execution order.
 
-mod moves;
-
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::driver;
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::region_impact::RegionMove;
 use tsinfra_model::plan::step::{Action, Risk, Step, StepId, Until};
+use tsinfra_model::wording::{bytes, count, format_thousands};
 
 use crate::render::text::{seconds, wrap};
 
 /// The most consecutive replica moves that a plan lists one by one. A longer run becomes one entry, except with `--full`.
 const MAX_LISTED_MOVES: usize = 6;
+
+/// The most members that such an entry names. More are counted.
+const MAX_NAMED_MEMBERS: usize = 4;
 
 /// Formats a plan's numbered steps, if any. A long run of replica moves becomes one entry unless `is_full` is set.
 pub fn list(plan: &Plan, is_full: bool) -> String {
@@ -65,7 +68,7 @@ pub(crate) fn entries<'a>(
         let is_collapsed = moves > MAX_LISTED_MOVES;
         let (these, others) = rest.split_at(if is_collapsed { moves } else { 1 });
         entries.push(if is_collapsed {
-            moves::collapsed_entry(plan, these, &numbers)
+            collapsed_entry(plan, these, &numbers)
         } else {
             entry(plan, these, &numbers)
         });
@@ -99,6 +102,71 @@ fn entry<'a>(
         after,
         until: step.until.waits().then(until),
         warning: warning(step),
+    }
+}
+
+/// Returns a single step list entry that summarizes consecutive replica moves.
+fn collapsed_entry<'a>(
+    plan: &Plan,
+    steps: &'a [&'a StepId],
+    numbers: &BTreeMap<&StepId, usize>,
+) -> StepEntry<'a> {
+    let collapsed: BTreeSet<&StepId> = steps.iter().copied().collect();
+    let all = || steps.iter().map(|id| &plan.steps[*id]);
+    let groups: BTreeSet<i64> = all().filter_map(moved_group).collect();
+    let cluster = all().find_map(|step| match &step.until {
+        Until::Database { cluster, .. } => Some(cluster.as_str()),
+        _ => None,
+    });
+    let impact = cluster.and_then(|cluster| {
+        plan.impacts.iter().find(|impact| impact.cluster == plan.called(cluster))
+    });
+    let moves: Vec<&RegionMove> = impact
+        .and_then(|impact| impact.moving.as_ref())
+        .into_iter()
+        .flat_map(|moving| &moving.moves)
+        .filter(|one| groups.contains(&one.region))
+        .collect();
+    let word = impact.map_or("region replica", |impact| driver(impact.engine).info().terms.replica);
+    let size = moves.iter().fold(0_u64, |sum, one| sum.saturating_add(one.bytes));
+    let size = if size > 0 { format!(" ({})", bytes(size)) } else { String::new() };
+    let members = |endpoint: fn(&RegionMove) -> &str| {
+        names_or_count(moves.iter().map(|one| endpoint(one)).collect())
+    };
+    let (from, to) = (members(|one| &one.from), members(|one| &one.to));
+    let title = format!(
+        "move {} {word}s{size} from {from} to {to}",
+        format_thousands(u64::try_from(moves.len()).unwrap_or(u64::MAX))
+    );
+    let after: BTreeSet<usize> = all()
+        .flat_map(|step| &step.after)
+        .filter(|id| !collapsed.contains(id))
+        .filter_map(|id| numbers.get(id).copied())
+        .collect();
+    let timeout = seconds(all().map(|step| step.timeout_seconds).max().unwrap_or(0));
+    let until = format!(
+        "until each replica has moved and its replica group has a leader (timeout {timeout} each); use `--full` to \
+         list each replica"
+    );
+    StepEntry {
+        first: numbers[steps[0]],
+        steps,
+        title,
+        after: after.into_iter().collect(),
+        until: Some(until),
+        warning: None,
+    }
+}
+
+/// Lists a few members by name, or counts them if there are many.
+fn names_or_count(names: BTreeSet<&str>) -> String {
+    let names: Vec<&str> = names.into_iter().collect();
+    match names.split_last() {
+        Some((last, [])) => (*last).to_owned(),
+        Some((last, others)) if names.len() <= MAX_NAMED_MEMBERS => {
+            format!("{} and {last}", others.join(", "))
+        }
+        _ => count(names.len(), "member"),
     }
 }
 
