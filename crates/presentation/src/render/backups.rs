@@ -12,7 +12,7 @@ use tsinfra_model::wording::{approximate_duration, bytes, count, seconds};
 use tsinfra_model::world::StepOutput;
 
 use super::paint::Paint;
-use super::text::{escape_untrusted, wrap};
+use super::text::{escape_untrusted, paragraph};
 
 /// The most omissions that a result lists. The manifest has them all.
 const OMISSIONS_SHOWN: usize = 20;
@@ -29,22 +29,20 @@ fn values(number: u64) -> String {
     count(usize::try_from(number).unwrap_or(usize::MAX), "value")
 }
 
-fn paragraph(text: &str, prefix: &str) -> String {
-    wrap(&escape_untrusted(text), prefix, if prefix.is_empty() { "" } else { "      " }) + "\n"
+/// Formats untrusted text as a paragraph.
+fn escaped(text: &str, prefix: &str) -> String {
+    paragraph(&escape_untrusted(text), prefix, if prefix.is_empty() { "" } else { "      " })
 }
 
 fn list(title: &str, items: &[String]) -> String {
-    let more = items
-        .len()
-        .checked_sub(OMISSIONS_SHOWN)
-        .filter(|hidden| *hidden > 0)
-        .map(|hidden| format!("{hidden} more"));
-    let lines = items
-        .iter()
-        .take(OMISSIONS_SHOWN)
-        .chain(&more)
-        .map(|line| wrap(&escape_untrusted(line), "  - ", "    ") + "\n");
-    if items.is_empty() { String::new() } else { format!("{title}\n{}", lines.collect::<String>()) }
+    if items.is_empty() {
+        return String::new();
+    }
+    let hidden = items.len().saturating_sub(OMISSIONS_SHOWN);
+    let more = (hidden > 0).then(|| format!("{hidden} more"));
+    let lines = items.iter().take(OMISSIONS_SHOWN).chain(&more);
+    let lines = lines.map(|line| paragraph(&escape_untrusted(line), "  - ", "    "));
+    format!("{title}\n{}", lines.collect::<String>())
 }
 
 pub fn result(result: &BackupResult, paint: Paint) -> String {
@@ -63,7 +61,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 values(*changed_values)
             );
             let changed =
-                if *changed_values > 0 { paragraph(&changed, "Note: ") } else { String::new() };
+                if *changed_values > 0 { escaped(&changed, "Note: ") } else { String::new() };
             (
                 "Backup complete!",
                 text,
@@ -71,7 +69,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
             )
         }
         BackupResult::Deleted { ids } => {
-            return paragraph(&format!("Deleted {}.", count(ids.len(), "expired backup")), "");
+            return escaped(&format!("Deleted {}.", count(ids.len(), "expired backup")), "");
         }
         BackupResult::Restored {
             backup,
@@ -94,7 +92,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 values(*skipped_values)
             );
             let skipped =
-                if *skipped_values > 0 { paragraph(&skipped, "Note: ") } else { String::new() };
+                if *skipped_values > 0 { escaped(&skipped, "Note: ") } else { String::new() };
             (
                 "Restore complete!",
                 text,
@@ -113,7 +111,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
             )
         }
     };
-    format!("\n{}\n{}{more}", paint.strong(head), paragraph(&text, ""))
+    format!("\n{}\n{}{more}", paint.strong(head), escaped(&text, ""))
 }
 
 /// Formats the output of `tsinfra backups` for one `[backup.NAME]`.
@@ -127,7 +125,7 @@ pub fn table(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> String 
         backup.repository.title()
     );
     if all.is_empty() {
-        return paragraph(&format!("{title}: no backups."), "");
+        return escaped(&format!("{title}: no backups."), "");
     }
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
@@ -156,7 +154,7 @@ pub fn table(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> String 
         "\n* From a cluster that no longer exists. `keep` does not delete such backups.\n";
     format!(
         "{}\n{rows}{}",
-        paragraph(&format!("{title}:"), ""),
+        escaped(&format!("{title}:"), ""),
         if all.len() > current.len() { earlier } else { "" }
     )
 }
@@ -198,14 +196,10 @@ pub(super) fn status(stack: &Stack, observed: &Observed, cluster: &str) -> Strin
             .iter()
             .rfind(|summary| summary.verified.is_some())
             .map_or_else(|| "none".to_owned(), age);
-        let ages = all.last().map(|newest| {
+        let ages = all.last().map_or("none".to_owned(), |newest| {
             format!("age of the newest: {}; age of the newest verified: {verified}", age(newest))
         });
-        wrap(
-            &format!("Backups ({}): {}", backup.name, ages.unwrap_or_else(|| "none".to_owned())),
-            "  ",
-            "    ",
-        ) + "\n"
+        paragraph(&format!("Backups ({}): {ages}", backup.name), "  ", "    ")
     };
     stack.backups.values().filter(|backup| backup.cluster == cluster).map(line).collect()
 }
@@ -215,10 +209,11 @@ pub(super) fn status_json(stack: &Stack, observed: &Observed) -> Value {
     let entry = |backup: &BackupSpec| {
         let all = cache::read_current(stack, observed, backup);
         let verified = all.iter().rfind(|summary| summary.verified.is_some());
-        (
-            backup.name.clone(),
-            json!({ "newest": all.last().map(summary_json), "newest_verified": verified.map(summary_json) }),
-        )
+        let fields = json!({
+            "newest": all.last().map(summary_json),
+            "newest_verified": verified.map(summary_json),
+        });
+        (backup.name.clone(), fields)
     };
     Value::Object(stack.backups.values().map(entry).collect())
 }

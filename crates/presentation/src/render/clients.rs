@@ -12,7 +12,7 @@ use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::stack::{Cluster, ExposeKind, Stack};
 use tsinfra_planning::desired::{certificates, members, services};
 
-use super::text::{escape_untrusted, wrap};
+use super::text::{escape_untrusted, paragraph};
 
 /// The directory in which the printed commands keep certificates.
 const CERTIFICATES: &str = "certs";
@@ -55,7 +55,7 @@ pub fn summary(stack: &Stack, observed: &Observed, invocation: &Invocation) -> S
         }
         let engine = driver(cluster.engine);
         for advice in ports.iter().filter_map(|(protocol, _)| engine.outside_advice(*protocol)) {
-            let _ = writeln!(text, "{}", wrap(advice, "  ", "  "));
+            text.push_str(&paragraph(advice, "  ", "  "));
         }
     }
     text

@@ -21,21 +21,21 @@ pub fn line_within(plan: &Plan, event: &StepEvent, paint: Paint, width: usize) -
     format_event(&title(plan, event), &event.kind, paint, width)
 }
 
-pub fn format_event(title: &str, what: &StepEventKind, paint: Paint, width: usize) -> String {
-    match what {
+pub fn format_event(title: &str, kind: &StepEventKind, paint: Paint, width: usize) -> String {
+    match kind {
         StepEventKind::Started => wrap_progress(&format!("{title}: started"), width),
-        StepEventKind::Waiting { .. } => wrap_progress(&waiting(title, what), width),
+        StepEventKind::Waiting { .. } => wrap_progress(&waiting(title, kind), width),
         StepEventKind::Warning { why } => {
             wrap_progress(&format!("{title}: warning: {}", escape_untrusted(why)), width)
         }
         StepEventKind::Done { took } => {
             let line =
                 wrap_progress(&format!("{title}: done after {}", format_duration(*took)), width);
-            let (what, when) = line.rsplit_once("done").unwrap_or((&line, ""));
-            format!("{what}{}{when}", paint.added("done"))
+            let (before, after) = line.rsplit_once("done").unwrap_or((&line, ""));
+            format!("{before}{}{after}", paint.added("done"))
         }
-        StepEventKind::Failed { label: how, why } => {
-            let line = format!("{title}: {}: {}", end_label(how), escape_untrusted(why));
+        StepEventKind::Failed { label, why } => {
+            let line = format!("{title}: {}: {}", end_label(label), escape_untrusted(why));
             paint.removed(&wrap_progress(&line, width))
         }
     }
@@ -58,16 +58,16 @@ pub fn should_print(plan: &Plan, event: &StepEvent) -> bool {
 
 /// Formats the reasons and the progress of a wait, such as `restart …: demo-data-1 is starting; 1 of 3 restarted; 2 of
 /// 3 serving`.
-pub fn waiting(title: &str, what: &StepEventKind) -> String {
+pub fn waiting(title: &str, kind: &StepEventKind) -> String {
     let mut parts = Vec::new();
-    if let StepEventKind::Waiting { done, total: of, counts, why } = what {
+    if let StepEventKind::Waiting { done, total, counts, why } = kind {
         parts.extend(why.iter().map(|reason| escape_untrusted(reason)));
         let counts = counts.iter().filter(|count| count.total > 1);
         parts.extend(
             counts.map(|count| format!("{} of {} {}", count.done, count.total, count.label)),
         );
         if parts.is_empty() {
-            parts.push(format!("{done} of {of}"));
+            parts.push(format!("{done} of {total}"));
         }
     }
     format!(
@@ -78,7 +78,7 @@ pub fn waiting(title: &str, what: &StepEventKind) -> String {
 }
 
 /// Formats a duration, in milliseconds if it is under a second.
-pub fn format_duration(took: Duration) -> String {
+fn format_duration(took: Duration) -> String {
     match took.as_secs() {
         0 => format!("{}ms", took.as_millis()),
         secs => seconds(secs),

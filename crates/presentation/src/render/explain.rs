@@ -1,14 +1,12 @@
 //! The output of `explain` for keys, validation error codes, refusal codes and parts of a stack.
 
-use std::fmt::Write as _;
-
 use tsinfra_language::diagnostics::ErrorCode;
 use tsinfra_language::keys::{KeyEntry, Topic};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::rule::Rule;
 
 use super::keys::shape;
-use super::text::{count, wrap};
+use super::text::{count, paragraph, wrap};
 
 /// The tables of refusals and their fixes. The file is a symlink to `docs/refusals.md`.
 const REFUSALS: &str = include_str!("refusals.md");
@@ -37,22 +35,15 @@ pub fn key(entries: &[&KeyEntry]) -> String {
     text
 }
 
-fn line(text: &mut String, what: &str, value: &str) {
+fn line(text: &mut String, label: &str, value: &str) {
     if !value.is_empty() {
-        // Writing to a String cannot fail.
-        let _ = writeln!(text, "{}", wrap(value, &format!("  {what:<9}"), &" ".repeat(11)));
+        text.push_str(&paragraph(value, &format!("  {label:<9}"), &" ".repeat(11)));
     }
 }
 
 /// Describes a topic, and names the manual page with the details.
-pub fn topic(Topic { title, description: about, page, .. }: &Topic) -> String {
-    let mut text = format!(
-        "{title}
-{}
-
-",
-        wrap(about, "  ", "  ")
-    );
+pub fn topic(Topic { title, description, page, .. }: &Topic) -> String {
+    let mut text = format!("{title}\n{}\n\n", wrap(description, "  ", "  "));
     line(&mut text, "manual", &format!("docs/{page}"));
     text
 }
@@ -102,7 +93,7 @@ pub fn without_links(text: &str) -> String {
 pub fn object_list(address: &str, objects: &[(&ObjectKey, &str)]) -> String {
     let mut text = format!("{address}: {}\n\n", count(objects.len(), "Kubernetes object"));
     for (key, summary) in objects {
-        let _ = writeln!(text, "{}", wrap(&format!("{key}: {summary}"), "  ", "      "));
+        text.push_str(&paragraph(&format!("{key}: {summary}"), "  ", "      "));
     }
     text
 }

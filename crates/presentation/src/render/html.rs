@@ -88,11 +88,11 @@ fn refusals(plan: &Plan) -> Markup {
             section aria-labelledby="refusals" {
                 h2 #refusals { "Refusals" }
                 ul.cards {
-                    @for entry in &plan.refusals {
+                    @for refusal in &plan.refusals {
                         li.refusal {
-                            h3 { code { (words::name(&entry.address)) } " " span.rule { (entry.rule) } }
-                            p { (prose(&entry.reason)) }
-                            p { strong { "How to fix: " } (prose(&entry.help)) }
+                            h3 { code { (words::name(&refusal.address)) } " " span.rule { (refusal.rule) } }
+                            p { (prose(&refusal.reason)) }
+                            p { strong { "How to fix: " } (prose(&refusal.help)) }
                         }
                     }
                 }

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 use tsinfra_execution::apply::ApplyOutcome;
-use tsinfra_execution::apply::event::{self, StepEvent};
+use tsinfra_execution::apply::event::{StepEvent, StepEventKind};
 use tsinfra_execution::apply::progress_counts::ProgressCount;
 use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::k8s::object::ObjectKey;
@@ -16,7 +16,8 @@ use tsinfra_model::stack::ResourceMove;
 
 use super::paint::Paint;
 use super::sections::steps;
-use super::{events, outcome};
+use super::text::{count, unwrap_lines};
+use super::{backups, events, outcome};
 
 /// The version of the JSON output. A minor version only adds fields, and a major version may change them.
 pub const FORMAT_VERSION: &str = "1.15";
@@ -24,7 +25,7 @@ pub const FORMAT_VERSION: &str = "1.15";
 /// Converts a plan to JSON. Values that look like secrets are redacted.
 pub fn plan(plan: &Plan) -> Value {
     let order = plan.order().unwrap_or_default();
-    let sum = plan.summary();
+    let changes = plan.changes.iter().map(|(key, change)| resource_change(key, change));
     json!({
         "format_version": FORMAT_VERSION,
         "tsinfra_version": plan.basis.tsinfra,
@@ -34,14 +35,14 @@ pub fn plan(plan: &Plan) -> Value {
         "purpose": plan.purpose,
         "resource_drift": plan.drift.iter().map(drift).collect::<Vec<Value>>(),
         "moved": plan.moved.iter().map(moved).collect::<Vec<Value>>(),
-        "resource_changes": plan.changes.iter().map(change).collect::<Vec<Value>>(),
+        "resource_changes": changes.collect::<Vec<Value>>(),
         "steps": order.iter().map(|id| step(id, &plan.steps[*id])).collect::<Vec<Value>>(),
         "blocked": plan.refusals,
         "conflicts": plan.conflicts,
         "regions": plan.impacts,
         "notes": plan.notes,
         "not_running": plan.missing,
-        "summary": sum,
+        "summary": plan.summary(),
         "impact": impact(plan),
         "selection": plan.selection,
         "record_changes": plan.state_updates,
@@ -105,7 +106,7 @@ fn fields(fields: &[FieldChange]) -> Vec<Value> {
     fields.iter().map(one).collect()
 }
 
-fn change((key, change): (&ObjectKey, &Change)) -> Value {
+fn resource_change(key: &ObjectKey, change: &Change) -> Value {
     json!({
         "address": key,
         "type": key.kind.as_str(),
@@ -180,19 +181,19 @@ pub fn planned(created_plan: &Plan) -> Value {
 pub fn event(plan: &Plan, event: &StepEvent) -> Value {
     let message = events::line_within(plan, event, Paint::default(), usize::MAX);
     let (level, kind, more) = match &event.kind {
-        event::StepEventKind::Started => ("info", "apply_start", json!({})),
-        event::StepEventKind::Waiting { done, total: of, counts, why } => {
+        StepEventKind::Started => ("info", "apply_start", json!({})),
+        StepEventKind::Waiting { done, total, counts, why } => {
             let count = |progress: &ProgressCount| json!({ "what": progress.label, "done": progress.done, "of": progress.total });
             let counts: Vec<Value> = counts.iter().map(count).collect();
-            let more = json!({ "done": done, "of": of, "counts": counts, "why": why });
+            let more = json!({ "done": done, "of": total, "counts": counts, "why": why });
             ("info", "apply_progress", more)
         }
-        event::StepEventKind::Warning { why } => ("warn", "apply_warning", json!({ "why": why })),
-        event::StepEventKind::Done { took } => {
+        StepEventKind::Warning { why } => ("warn", "apply_warning", json!({ "why": why })),
+        StepEventKind::Done { took } => {
             ("info", "apply_complete", json!({ "elapsed_seconds": took.as_secs_f64() }))
         }
-        event::StepEventKind::Failed { label: how, why } => {
-            ("error", "apply_errored", json!({ "how": how, "why": why }))
+        StepEventKind::Failed { label, why } => {
+            ("error", "apply_errored", json!({ "how": label, "why": why }))
         }
     };
     let address = plan.steps.get(&event.step).and_then(|step| step.action.object());
@@ -212,18 +213,14 @@ pub fn lock_taken_over(dead: &StackLock) -> Value {
 }
 
 pub fn lock(lock: &StackLock) -> Value {
-    let StackLock {
-        holder,
-        purpose,
-        acquired,
-        renewed,
-        epoch,
-        in_progress: begun,
-        more_in_progress: more_begun,
-    } = lock;
     json!({
-        "holder": holder, "purpose": purpose, "acquired": acquired, "renewed": renewed,
-        "epoch": epoch, "begun": begun, "more_begun": more_begun,
+        "holder": lock.holder,
+        "purpose": lock.purpose,
+        "acquired": lock.acquired,
+        "renewed": lock.renewed,
+        "epoch": lock.epoch,
+        "begun": lock.in_progress,
+        "more_begun": lock.more_in_progress,
     })
 }
 
@@ -244,7 +241,7 @@ pub fn outcome_message(
     complete: bool,
     steps_left: usize,
 ) -> Value {
-    let verb = plan.purpose.command();
+    let command = plan.purpose.command();
     let stale = !complete && outcome::is_stale(outcome);
     let word = match (complete, outcome::has_acted(plan, outcome), stale) {
         (true, ..) => "complete",
@@ -253,20 +250,15 @@ pub fn outcome_message(
         (false, false, false) => "not started",
     };
     let more = json!({ "complete": complete, "stale": stale, "steps_left": steps_left, "summary": plan.summary() });
-    line(if complete { "info" } else { "error" }, "outcome", &format!("{verb} {word}"), more)
+    line(if complete { "info" } else { "error" }, "outcome", &format!("{command} {word}"), more)
 }
 
 /// Returns the stream message that lists the steps outside the allow-list.
 pub fn not_allowed(plan: &Plan, steps: &[StepId]) -> Value {
     let step = |id: &StepId| json!({ "id": id, "title": plan.steps[id].title, "needs": outcome::allowing_kinds(plan, id) });
-    let message =
-        format!("--allow does not cover {}", tsinfra_model::wording::count(steps.len(), "step"));
-    line(
-        "error",
-        "not_allowed",
-        &message,
-        json!({ "steps": Vec::from_iter(steps.iter().map(step)) }),
-    )
+    let message = format!("--allow does not cover {}", count(steps.len(), "step"));
+    let steps: Vec<Value> = steps.iter().map(step).collect();
+    line("error", "not_allowed", &message, json!({ "steps": steps }))
 }
 
 /// Returns the stream message with the result of a command that has no plan of its own.
@@ -298,13 +290,8 @@ fn line(level: &str, kind: &str, message: &str, more: Value) -> Value {
 
 /// The event for the result of a backup, a restore or a drill.
 pub fn backup_result(result: &BackupResult) -> Value {
-    let message = super::backups::result(result, Default::default());
-    line(
-        "info",
-        "backup",
-        &super::text::unwrap_lines(message.trim()),
-        super::backups::result_json(result),
-    )
+    let message = backups::result(result, Paint::default());
+    line("info", "backup", &unwrap_lines(&message), backups::result_json(result))
 }
 
 /// The event that precedes each part of a drill.

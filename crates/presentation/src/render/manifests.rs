@@ -36,7 +36,9 @@ pub fn plain(survey: &StackSurvey) -> Vec<Value> {
             let id = observed
                 .stored_cluster_id(cluster)
                 .or(observed.topology(cluster).map(|topology| &*topology.cluster_id));
-            variable.zip(id).into_iter().for_each(|variable| set_variable(&mut manifest, variable));
+            if let Some((variable, id)) = variable.zip(id) {
+                set_variable(&mut manifest, variable, id);
+            }
         }
         manifest
     };
@@ -82,7 +84,7 @@ fn without_server_fields(key: &ObjectKey, live: &Value) -> Value {
 }
 
 /// Gives a variable of a StatefulSet's members a fixed value. The members read the cluster ID from the state, which is deleted.
-fn set_variable(set: &mut Value, (name, value): (&str, &str)) {
+fn set_variable(set: &mut Value, name: &str, value: &str) {
     let all = main_env_mut(&mut set["spec"]["template"]).into_iter().flatten();
     for variable in all.filter(|variable| variable["name"] == name) {
         *variable = json!({ "name": name, "value": value });

@@ -9,11 +9,11 @@ use tsinfra_model::lock::StackLock;
 use tsinfra_model::plan::policy::window::Postponement;
 use tsinfra_model::plan::policy::{StepKind, required_effects};
 use tsinfra_model::plan::step::{Action, StepId};
-use tsinfra_model::plan::{Plan, PlanPurpose, Refusal};
+use tsinfra_model::plan::{Plan, PlanPurpose, PlanSummary, Refusal};
 
 use super::paint::Paint;
 use super::plan::optional_count;
-use super::text::{count, escape_untrusted, wrap};
+use super::text::{count, escape_untrusted, paragraph, wrap};
 
 /// The most steps outside an allow-list that are listed. The plan above shows them all.
 const STEPS_SHOWN: usize = 20;
@@ -25,41 +25,33 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
         return "The stack's state is up to date.\n".to_owned();
     }
     let sum = plan.summary();
-    let mut text = match plan.purpose {
-        PlanPurpose::Apply => format!(
-            "\n{} Resources: {} added, {} changed,{} {} destroyed.\n",
-            paint.strong("Apply complete!"),
-            sum.add,
-            sum.change,
-            optional_count(sum.replace, "re-created"),
-            sum.destroy
-        ),
-        PlanPurpose::Destroy => format!(
-            "\n{} Resources: {} destroyed.\n",
-            paint.strong("Destroy complete!"),
-            sum.destroy
-        ),
-        PlanPurpose::Refresh => format!(
-            "\n{} {} saved to the state; nothing else was modified.\n",
-            paint.strong("Refresh complete!"),
-            count(plan.state_updates.len(), "change")
-        ),
-        PlanPurpose::Adopt => format!(
-            "\n{} {} adopted; only labels were changed.\n",
-            paint.strong("Adopt complete!"),
-            count(sum.adopt, "object")
-        ),
-        PlanPurpose::Forget if plan.requested_by.is_some() => format!(
-            "\n{} {} no longer managed. The databases keep running.\n",
-            paint.strong("Eject complete!"),
-            count(sum.forget, "object")
-        ),
-        PlanPurpose::Forget => format!(
-            "\n{} {} no longer managed; only labels were changed.\n",
-            paint.strong("Forget complete!"),
-            count(sum.forget, "object")
-        ),
+    let (head, result) = match plan.purpose {
+        PlanPurpose::Apply => {
+            let PlanSummary { add, change, replace, destroy, .. } = sum;
+            let replaced = optional_count(replace, "re-created");
+            (
+                "Apply",
+                format!("Resources: {add} added, {change} changed,{replaced} {destroy} destroyed"),
+            )
+        }
+        PlanPurpose::Destroy => ("Destroy", format!("Resources: {} destroyed", sum.destroy)),
+        PlanPurpose::Refresh => {
+            let changes = count(plan.state_updates.len(), "change");
+            ("Refresh", format!("{changes} saved to the state; nothing else was modified"))
+        }
+        PlanPurpose::Adopt => {
+            ("Adopt", format!("{} adopted; only labels were changed", count(sum.adopt, "object")))
+        }
+        PlanPurpose::Forget => {
+            let objects = count(sum.forget, "object");
+            if plan.requested_by.is_some() {
+                ("Eject", format!("{objects} no longer managed. The databases keep running"))
+            } else {
+                ("Forget", format!("{objects} no longer managed; only labels were changed"))
+            }
+        }
     };
+    let mut text = format!("\n{} {result}.\n", paint.strong(&format!("{head} complete!")));
     if plan
         .selection
         .as_ref()
@@ -70,7 +62,7 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
         let line = format!(
             "Only part of the plan was applied. Run `{plain}` to see the remaining changes."
         );
-        text.push_str(&format!("{}\n", wrap(&line, "Note: ", "      ")));
+        text.push_str(&paragraph(&line, "Note: ", "      "));
     }
     text
 }
@@ -93,12 +85,12 @@ pub fn not_allowed(plan: &Plan, steps: &[StepId], paint: Paint) -> String {
             format!("needs {}", kinds.join(" or "))
         };
         let line = format!("{}. {} ({needs})", numbers.get(id).unwrap_or(&0), plan.steps[id].title);
-        let _ = writeln!(text, "{}", wrap(&line, "  ! ", "    "));
+        text.push_str(&paragraph(&line, "  ! ", "    "));
     }
     if steps.len() > STEPS_SHOWN {
         let _ = writeln!(text, "  ! and {} more", steps.len() - STEPS_SHOWN);
     }
-    text + &wrap("To review and approve the plan, run the command without --allow.", "", "") + "\n"
+    text + &paragraph("To review and approve the plan, run the command without --allow.", "", "")
 }
 
 /// Returns the alternative lists of kinds that allow a step.
@@ -126,13 +118,13 @@ pub fn held_by(lock: &StackLock) -> String {
     let line = format!("The stack is locked by {holder} (`{purpose}`, started at {acquired}).");
     let more = format!(
         "The lock was last renewed at {renewed}. Steps started but not finished: {}.",
-        begun(lock)
+        steps_in_progress(lock)
     );
-    format!("{}\n{}\n", wrap(&line, "", "  "), wrap(&more, "", "  "))
+    paragraph(&line, "", "  ") + &paragraph(&more, "", "  ")
 }
 
 /// Lists the steps that the lock holder has started but not finished.
-fn begun(lock: &StackLock) -> String {
+fn steps_in_progress(lock: &StackLock) -> String {
     match lock.in_progress.iter().map(String::as_str).collect::<Vec<&str>>().join(", ") {
         none if none.is_empty() => "none".to_owned(),
         steps if lock.more_in_progress > 0 => format!("{steps} and {} more", lock.more_in_progress),
@@ -145,7 +137,7 @@ pub fn taken_over(lock: &StackLock) -> String {
     let line = format!(
         "Took over the lock from {holder} (`{purpose}`), which has not renewed it since {renewed}. Steps started but \
          not finished: {}. tsinfra checks the effects of those steps before it makes any change.",
-        begun(lock)
+        steps_in_progress(lock)
     );
     wrap(&line, "Note: ", "  ")
 }
@@ -155,8 +147,8 @@ pub fn lock_wait(lock: &StackLock) -> String {
 }
 
 /// Formats a note that an apply whose plan became stale continues with a new plan, retries planning, or stops.
-pub fn resume_note(turn: ReplanEvent<'_>) -> String {
-    let line = match turn {
+pub fn resume_note(event: ReplanEvent<'_>) -> String {
+    let line = match event {
         ReplanEvent::Resumed { why, plan } => {
             let left = match plan.steps.len() {
                 0 => "no steps remain".to_owned(),
@@ -176,8 +168,8 @@ pub fn resume_note(turn: ReplanEvent<'_>) -> String {
 
 /// Formats the closing lines of a run that ended early: its progress, the causes and the next step.
 pub fn halted(plan: &Plan, outcome: &ApplyOutcome, paint: Paint) -> String {
-    if let Some(not_held) = &outcome.lock_error {
-        return lock_failure(not_held, paint);
+    if let Some(error) = &outcome.lock_error {
+        return lock_failure(error, paint);
     }
     let (has_started, is_stale) = (has_acted(plan, outcome), is_stale(outcome));
     let (done, all) = (outcome.done.len(), count(plan.steps.len(), "step"));
@@ -192,7 +184,7 @@ pub fn halted(plan: &Plan, outcome: &ApplyOutcome, paint: Paint) -> String {
         (false, false) => format!("\n{} nothing was changed.\n", paint.removed("Not applied:")),
     };
     for reason in outcome.reasons(plan) {
-        let _ = writeln!(text, "{}", wrap(&reason, "  ! ", "    "));
+        text.push_str(&paragraph(&reason, "  ! ", "    "));
     }
     let command = plan.command();
     let is_different_database = outcome.cluster_id_mismatch.is_some()
@@ -215,13 +207,13 @@ pub fn halted(plan: &Plan, outcome: &ApplyOutcome, paint: Paint) -> String {
              `{command}` again to finish."
         ),
     };
-    let _ = writeln!(text, "{}", wrap(&next_step, "", ""));
+    text.push_str(&paragraph(&next_step, "", ""));
     text
 }
 
 /// Returns whether a run that ended early may have changed anything.
 pub(super) fn has_acted(plan: &Plan, outcome: &ApplyOutcome) -> bool {
-    let begun = |end: &StepOutcome| {
+    let may_have_acted = |end: &StepOutcome| {
         matches!(
             end,
             StepOutcome::TimedOut(_)
@@ -232,7 +224,8 @@ pub(super) fn has_acted(plan: &Plan, outcome: &ApplyOutcome) -> bool {
         )
     };
     plan.steps.iter().any(|(id, step)| {
-        let was_attempted = outcome.done.contains(id) || outcome.failed.get(id).is_some_and(begun);
+        let was_attempted =
+            outcome.done.contains(id) || outcome.failed.get(id).is_some_and(may_have_acted);
         was_attempted && !matches!(step.action, Action::Await)
     })
 }
@@ -242,9 +235,9 @@ pub(super) fn is_stale(outcome: &ApplyOutcome) -> bool {
         || outcome.failed.values().any(|end| matches!(end, StepOutcome::Stale(_)))
 }
 
-fn lock_failure(not_held: &LockError, paint: Paint) -> String {
+fn lock_failure(error: &LockError, paint: Paint) -> String {
     let head = paint.removed("Not applied: could not acquire the lock.");
-    match not_held {
+    match error {
         LockError::Taken(lock) => format!(
             "\n{head}\n{}{}\n",
             held_by(lock),

@@ -15,7 +15,7 @@ use tsinfra_model::stack::ResourceMove;
 use super::paint::Paint;
 pub use super::sections::impact::{deleted_amount, moved_amount};
 use super::sections::{drift, impact, region_impact, steps, values};
-use super::text::{NAME_MAX, WIDTH, count, escape_untrusted, truncate, wrap};
+use super::text::{NAME_MAX, WIDTH, count, escape_untrusted, paragraph, truncate, wrap};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Style {
@@ -32,34 +32,23 @@ pub fn plan(plan: &Plan, style: Style) -> String {
         text.push_str(&notes(plan));
         return text;
     }
+    let objects = plan.changes.iter().map(|(key, change)| object(plan, key, change, style));
     if plan.is_empty() {
         text.push_str(&no_changes(plan, style.paint));
-        for (key, change) in &plan.changes {
-            text.push_str(&object(
-                &key.to_string(),
-                change,
-                shows_reason(plan, key, change),
-                style,
-            ));
-        }
+        text.extend(objects);
         text.push_str(&notes(plan));
         text.push_str(&partial(plan));
         return text;
     }
-    text.push_str(&wrap(&format!("{}:", heading(plan)), "", ""));
-    text.push('\n');
+    text.push_str(&paragraph(&format!("{}:", heading(plan)), "", ""));
     text.push_str(&legend(plan, style.paint));
     text.push_str(&moved(plan));
-    for (key, change) in &plan.changes {
-        text.push_str(&object(&key.to_string(), change, shows_reason(plan, key, change), style));
-    }
+    text.extend(objects);
     text.push_str(&conflicts(plan));
     text.push_str(&steps::list(plan, style.full));
-    text.push_str(&if style.full {
-        region_impact::section_in_full(plan)
-    } else {
-        region_impact::section(plan)
-    });
+    for impact in &plan.impacts {
+        text.push_str(&region_impact::format_impact(plan, impact, style.full));
+    }
     text.push_str(&blocked(plan, style.paint));
     text.push_str(&notes(plan));
     text.push_str(&partial(plan));
@@ -81,7 +70,7 @@ pub fn no_changes(plan: &Plan, paint: Paint) -> String {
     if !plan.conclusions.is_empty() {
         return format!("{what}\n{}", conclusions(plan));
     }
-    let (mut text, verb) = match plan.purpose {
+    let (mut text, command) = match plan.purpose {
         PlanPurpose::Apply if !plan.missing.is_empty() => {
             (not_running_note(&plan.missing), "apply")
         }
@@ -111,8 +100,9 @@ pub fn no_changes(plan: &Plan, paint: Paint) -> String {
         }
     };
     if plan.is_state_outdated {
-        let due = format!("The stack's state is missing or out of date; `{verb}` will update it.");
-        let _ = writeln!(text, "{}", wrap(&due, "", ""));
+        let due =
+            format!("The stack's state is missing or out of date; `{command}` will update it.");
+        text.push_str(&paragraph(&due, "", ""));
     }
     text
 }
@@ -142,8 +132,7 @@ fn state_updates(plan: &Plan, paint: Paint) -> String {
         };
         let address = escape_untrusted(&truncate(&update.address, NAME_MAX));
         let line = format!("{address}  {}", drift::describe_state_update(update.kind));
-        text.push_str(&wrap(&line, &format!("  {sign} "), "      "));
-        text.push('\n');
+        text.push_str(&paragraph(&line, &format!("  {sign} "), "      "));
     }
     text.push_str("\nOnly the stack's state will be updated.\n");
     text
@@ -159,7 +148,7 @@ pub fn not_running_note(missing: &[String]) -> String {
     let line = format!(
         "{members} {are} not running, and applying the stack will not recover {them}: {names}."
     );
-    wrap(&line, "", "") + "\n"
+    paragraph(&line, "", "")
 }
 
 /// Returns the plan's heading, without the final colon.
@@ -247,10 +236,10 @@ pub(super) fn shows_reason(plan: &Plan, key: &ObjectKey, change: &Change) -> boo
     }
 }
 
-fn object(address: &str, change: &Change, with_reason: bool, style: Style) -> String {
-    let mut text = String::new();
+fn object(plan: &Plan, key: &ObjectKey, change: &Change, style: Style) -> String {
+    let with_reason = shows_reason(plan, key, change);
     // The address may come from the state, which is untrusted.
-    let address = escape_untrusted(&truncate(address, NAME_MAX));
+    let address = escape_untrusted(&truncate(&key.to_string(), NAME_MAX));
     let sign = sign(change.operation, style.paint);
     let mut about = vec![escape_untrusted(&change.summary)];
     let is_short = matches!(
@@ -262,19 +251,15 @@ fn object(address: &str, change: &Change, with_reason: bool, style: Style) -> St
     }
     about.retain(|part| !part.is_empty());
     let about = about.join("  ");
-    // Writing to a String cannot fail.
-    let _ = if address.len() + about.chars().count() + 6 > WIDTH {
-        writeln!(text, "  {sign} {address}\n{}", wrap(&about, "      ", "      "))
+    let mut text = if address.len() + about.chars().count() + 6 > WIDTH {
+        format!("  {sign} {address}\n{}", paragraph(&about, "      ", "      "))
     } else {
-        writeln!(
-            text,
-            "{}",
-            format!("  {sign} {address}  {}", style.paint.faint(&about)).trim_end()
-        )
+        let line = format!("  {sign} {address}  {}", style.paint.faint(&about));
+        format!("{}\n", line.trim_end())
     };
     if with_reason && !is_short {
         let because = format!("because {}", change.reason);
-        let _ = writeln!(text, "{}", wrap(&because, "      ", "      "));
+        text.push_str(&paragraph(&because, "      ", "      "));
     }
     if change.operation == ChangeOperation::Adopt && !change.fields.is_empty() {
         text.push_str("      after adoption, the next apply would change:\n");
@@ -292,7 +277,7 @@ fn object(address: &str, change: &Change, with_reason: bool, style: Style) -> St
 
 /// Lists the renamed clusters, pools and tiers.
 fn moved(plan: &Plan) -> String {
-    let line = |moved: &ResourceMove| format!("{}\n", wrap(&renamed(moved), "  # ", "      "));
+    let line = |moved: &ResourceMove| paragraph(&renamed(moved), "  # ", "      ");
     let lines: String = plan.moved.iter().map(line).collect();
     if lines.is_empty() { lines } else { format!("{lines}\n") }
 }
@@ -313,8 +298,7 @@ fn conflicts(plan: &Plan) -> String {
     }
     let mut text = "\nFields set by other field managers:\n\n".to_owned();
     for conflict in &plan.conflicts {
-        text.push_str(&wrap(&self::conflict(conflict), "  ! ", "      "));
-        text.push('\n');
+        text.push_str(&paragraph(&self::conflict(conflict), "  ! ", "      "));
     }
     text
 }
@@ -329,14 +313,11 @@ fn blocked(plan: &Plan, paint: Paint) -> String {
         return String::new();
     }
     let mut text = format!("\n{}\n\n", paint.removed(&format!("{}:", refusals_heading(plan))));
-    for entry in &plan.refusals {
-        let head = format!("{} ({})", entry.address, entry.rule);
-        for (part, indent) in [(head, "  ! "), (entry.reason.clone(), "      ")] {
-            text.push_str(&wrap(&part, indent, "      "));
-            text.push('\n');
-        }
-        text.push_str(&wrap(&entry.help, "      help: ", "            "));
-        text.push('\n');
+    for refusal in &plan.refusals {
+        let head = format!("{} ({})", refusal.address, refusal.rule);
+        text.push_str(&paragraph(&head, "  ! ", "      "));
+        text.push_str(&paragraph(&refusal.reason, "      ", "      "));
+        text.push_str(&paragraph(&refusal.help, "      help: ", "            "));
     }
     text
 }
@@ -347,8 +328,7 @@ fn notes(plan: &Plan) -> String {
         text.push('\n');
         let warning = note.strip_prefix("Warning: ");
         let (label, note) = warning.map_or(("Note: ", note.as_str()), |rest| ("Warning: ", rest));
-        text.push_str(&wrap(note, label, "      "));
-        text.push('\n');
+        text.push_str(&paragraph(note, label, "      "));
     }
     text
 }
@@ -386,12 +366,12 @@ pub(super) fn partial_plan_note(plan: &Plan) -> Option<String> {
 
 /// Formats the number of re-created objects for a plan's summary line. Returns an empty string for zero, so that the rare
 /// non-zero count stands out.
-pub fn optional_count(number: usize, word: &str) -> String {
+pub(super) fn optional_count(number: usize, word: &str) -> String {
     if number == 0 { String::new() } else { format!(" {number} {word},") }
 }
 
 /// Formats a plan's `Plan:` and `Steps:` summary lines, which scripts may search for.
-pub fn summary(plan: &Plan, paint: Paint) -> String {
+fn summary(plan: &Plan, paint: Paint) -> String {
     let sum = plan.summary();
     let head = paint.strong("Plan:");
     let waits = count(sum.waits, "wait");

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tsinfra_model::wording::summarize_names;
 
-use super::text::{escape_untrusted, wrap};
+use super::text::{escape_untrusted, paragraph};
 use crate::advice::replication::{Lag, ReplicationHealth};
 
 /// Formats the replication lag, unclean stops and pending restarts that `status` prints below a cluster's table.
@@ -21,7 +21,7 @@ pub(super) fn text(health: &ReplicationHealth<'_>) -> String {
             "Pending restart: {names} (run `tsinfra restart` to roll out the new pod template)"
         ));
     }
-    lines.iter().map(|line| wrap(&escape_untrusted(line), "  ", "    ") + "\n").collect()
+    lines.iter().map(|line| paragraph(&escape_untrusted(line), "  ", "    ")).collect()
 }
 
 fn lag(lag: &Lag) -> Vec<String> {

@@ -15,29 +15,23 @@ use tsinfra_model::stack::{
     Cluster, ExposeKind, PodIdentity, Pool, PrepareMode, Reclaim, Recycle, Repair, RunAsUser,
     Stack, Storage, Target, Tier, TierKind, Toleration, VolumeBindingMode,
 };
+use tsinfra_planning::desired::services::network_policy;
 use tsinfra_planning::desired::{members, pod};
 
-use super::text::{count, seconds, wrap};
+use super::text::{count, paragraph, seconds};
 
 pub fn text(stack: &Stack) -> String {
     let mut page = TextBuffer(String::new());
+    let Stack { name, namespace, .. } = stack;
     page.line(
         0,
-        &format!(
-            "Stack `{}` in namespace `{}`, targeting {}",
-            stack.name,
-            stack.namespace,
-            target(stack)
-        ),
+        &format!("Stack `{name}` in namespace `{namespace}`, targeting {}", target(stack)),
     );
     write_stack(stack, &mut page);
     for tier in stack.storage.values() {
         page.blank_line();
-        let current_address = stack.tier_address(&tier.name);
-        page.line(
-            0,
-            &format!("Storage tier `{}`: {}", current_address.name(), storage(stack, tier)),
-        );
+        let address = stack.tier_address(&tier.name);
+        page.line(0, &format!("Storage tier `{}`: {}", address.name(), storage(stack, tier)));
         write_tier(tier, &mut page);
     }
     for cluster in stack.clusters.values() {
@@ -54,8 +48,7 @@ struct TextBuffer(String);
 impl TextBuffer {
     fn line(&mut self, depth: usize, text: &str) {
         let (first, rest) = ("  ".repeat(depth), "  ".repeat(depth + 1));
-        // Writing to a String cannot fail.
-        let _ = writeln!(self.0, "{}", wrap(text, &first, &rest));
+        self.0.push_str(&paragraph(text, &first, &rest));
     }
 
     fn blank_line(&mut self) {
@@ -63,9 +56,9 @@ impl TextBuffer {
     }
 
     /// Writes a line of key-value pairs, unless there are none.
-    fn pairs(&mut self, depth: usize, what: &str, pairs: &BTreeMap<String, String>) {
+    fn pairs(&mut self, depth: usize, label: &str, pairs: &BTreeMap<String, String>) {
         if !pairs.is_empty() {
-            self.line(depth, &format!("{what} {}", join_pairs(pairs)));
+            self.line(depth, &format!("{label} {}", join_pairs(pairs)));
         }
     }
 }
@@ -99,14 +92,8 @@ fn write_stack(stack: &Stack, page: &mut TextBuffer) {
     }
     let has_helpers = |tier: &Tier| tier.prepare.is_some() || tier.recycle == Recycle::Scrub;
     if stack.storage.values().any(has_helpers) {
-        let identity_text = runs_as(None, &stack.helper_pod);
-        page.line(
-            1,
-            &format!(
-                "helper Jobs: {}, {identity_text}",
-                pod::images::resolve(stack, &stack.helper_image)
-            ),
-        );
+        let image = pod::images::resolve(stack, &stack.helper_image);
+        page.line(1, &format!("helper Jobs: {image}, {}", runs_as(None, &stack.helper_pod)));
     }
     for moved in &stack.moved {
         page.line(1, &format!("`{}` was renamed from `{}`", moved.to, moved.from));
@@ -219,9 +206,7 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
         page.line(1, &format!("metrics discovery: {}", metrics.discovery.as_str()));
         page.pairs(1, "PodMonitor labels:", &metrics.labels);
     }
-    if let Some((_, policy)) =
-        tsinfra_planning::desired::services::network_policy::object(stack, cluster)
-    {
+    if let Some((_, policy)) = network_policy::object(stack, cluster) {
         page.line(1, &format!("network policy: {}", policy.summary));
     }
     if let Some(secret) = cluster.tls_secret() {
@@ -391,51 +376,28 @@ fn clients(cluster: &Cluster) -> String {
 fn write_unattended(stack: &Stack, page: &mut TextBuffer) {
     let Some(unattended) = &stack.unattended else { return };
     page.blank_line();
-    page.line(
-        0,
-        &format!(
-            "Unattended runs: every {}, image {}",
-            seconds(unattended.every_seconds),
-            unattended.image
-        ),
-    );
+    let every = seconds(unattended.every_seconds);
+    page.line(0, &format!("Unattended runs: every {every}, image {}", unattended.image));
     let allowed: Vec<&str> = unattended.allow.iter().copied().map(Repair::as_str).collect();
-    page.line(
-        1,
-        &format!(
-            "allow: {}",
-            if allowed.is_empty() { "nothing".to_owned() } else { allowed.join(", ") }
-        ),
-    );
+    let allowed = if allowed.is_empty() { "nothing".to_owned() } else { allowed.join(", ") };
+    page.line(1, &format!("allow: {allowed}"));
     let window = unattended.window.as_ref().map_or("any time".to_owned(), ToString::to_string);
     page.line(1, &format!("maintenance window: {window}"));
     if unattended.allow.contains(&Repair::ReplaceMember) {
-        page.line(
-            1,
-            &format!(
-                "replace a member {} after its Node is deleted",
-                seconds(unattended.replace_after_seconds)
-            ),
-        );
+        let delay = seconds(unattended.replace_after_seconds);
+        page.line(1, &format!("replace a member {delay} after its Node is deleted"));
     }
+    let zone = &unattended.timezone;
     for backup in stack.backups.values() {
-        for (what, schedule) in [("backup", &backup.schedule), ("drill", &backup.drill)] {
-            schedule.iter().for_each(|schedule| {
-                page.line(
-                    1,
-                    &format!(
-                        "{what} of {}: `{schedule}` in {}",
-                        backup.address(),
-                        unattended.timezone
-                    ),
-                )
-            });
+        for (task, schedule) in [("backup", &backup.schedule), ("drill", &backup.drill)] {
+            if let Some(schedule) = schedule {
+                page.line(1, &format!("{task} of {}: `{schedule}` in {zone}", backup.address()));
+            }
         }
     }
-    unattended
-        .notify_secret
-        .iter()
-        .for_each(|secret| page.line(1, &format!("webhook from Secret `{secret}`")));
+    if let Some(secret) = &unattended.notify_secret {
+        page.line(1, &format!("webhook from Secret `{secret}`"));
+    }
     if !unattended.pull_secrets.is_empty() {
         page.line(1, &format!("image pull secrets: {}", unattended.pull_secrets.join(", ")));
     }

@@ -101,7 +101,7 @@ fn unformatted_text(starter: &StarterOptions) -> String {
         _ => "\"retain\"    # `destroy` and scale-in keep the volumes",
     };
     for (tier, size) in &tiers {
-        text.push_str(&storage(word, disks, (tier, size, reclaim)));
+        text.push_str(&storage(word, disks, tier, size, reclaim));
     }
     text.push_str(&format!(
         "\n[cluster.db]\nengine  = \"{word}\"\nversion = \"{}\"\n",
@@ -142,7 +142,7 @@ fn security(engine: EngineKind) -> String {
 }
 
 /// Returns the `[storage.TIER]` TOML table for one tier, with enough volumes for the pool that uses the tier.
-fn storage(word: &str, disks: &VolumeSource, (tier, size, reclaim): (&str, &str, &str)) -> String {
+fn storage(word: &str, disks: &VolumeSource, tier: &str, size: &str, reclaim: &str) -> String {
     let mut text = format!("\n[storage.{tier}]\n");
     match disks {
         VolumeSource::Local(nodes) => {

@@ -1,5 +1,6 @@
 //! Line wrapping, number formatting, and escaping of untrusted text.
 
+use textwrap::core::display_width;
 pub use tsinfra_model::wording::{bytes, count, escape_untrusted, seconds, truncate};
 
 /// The maximum line width in columns.
@@ -14,12 +15,17 @@ pub const NAME_MAX: usize = 1000;
 
 /// Wraps text at [`WIDTH`], with the prefix `first` on the first line and `rest` on the others.
 pub fn wrap(text: &str, first: &str, rest: &str) -> String {
-    wrapped(text, (first, rest), textwrap::Options::new(WIDTH))
+    wrapped(text, textwrap::Options::new(WIDTH).initial_indent(first).subsequent_indent(rest))
+}
+
+/// Like [`wrap`], with a final newline.
+pub fn paragraph(text: &str, first: &str, rest: &str) -> String {
+    wrap(text, first, rest) + "\n"
 }
 
 /// Wraps a progress line at `width`. Long words are not broken, so that they can be searched for in logs.
 pub fn wrap_progress(text: &str, width: usize) -> String {
-    wrapped(text, ("", "    "), textwrap::Options::new(width).break_words(false))
+    wrapped(text, textwrap::Options::new(width).subsequent_indent("    ").break_words(false))
 }
 
 /// Joins text that was wrapped for a terminal into one line.
@@ -27,19 +33,13 @@ pub fn unwrap_lines(text: &str) -> String {
     text.split_whitespace().collect::<Vec<&str>>().join(" ")
 }
 
-fn wrapped<'a>(
-    text: &str,
-    (first, rest): (&'a str, &'a str),
-    options: textwrap::Options<'a>,
-) -> String {
+fn wrapped(text: &str, options: textwrap::Options<'_>) -> String {
     // Do not break at hyphens, because a broken name cannot be copied.
     let options = options
-        .initial_indent(first)
-        .subsequent_indent(rest)
         .word_separator(textwrap::WordSeparator::AsciiSpace)
         .word_splitter(textwrap::WordSplitter::NoHyphenation);
     let text = truncate(text, MAX_DISPLAYED_CHARS).replace(['\n', '\t'], " ");
-    let max_width = options.width.saturating_sub(textwrap::core::display_width(rest));
+    let max_width = options.width.saturating_sub(display_width(options.subsequent_indent));
     textwrap::fill(&glue_commands(&escape_untrusted(&text), max_width), options).replace(GLUE, " ")
 }
 
@@ -52,7 +52,7 @@ fn glue_commands(text: &str, max_width: usize) -> String {
         let is_command =
             at % 2 == 1 && ["tsinfra ", "kubectl "].iter().any(|program| part.starts_with(program));
         // Allow for two backticks and a punctuation mark.
-        let fits = textwrap::core::display_width(part) + 3 <= max_width;
+        let fits = display_width(part) + 3 <= max_width;
         if is_command && fits {
             part.replace(' ', GLUE.encode_utf8(&mut [0; 4]))
         } else {

@@ -20,8 +20,14 @@ const EDGES_MAX: usize = 300_000;
 /// The most rounds of comparing neighbours when grouping steps. Steps that differ only more edges away count as similar.
 const ROUNDS: usize = 12;
 
-/// The category of a step: its CSS class, the verb of its title, and the kind of its object.
-type StepCategory = (&'static str, String, Option<Kind>);
+/// The properties that similar steps share.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct StepCategory {
+    css_class: &'static str,
+    /// The first word of the title.
+    verb: String,
+    kind: Option<Kind>,
+}
 
 /// The dependency graph of the entries in the step list.
 pub(super) struct EntryGraph {
@@ -43,7 +49,8 @@ impl EntryGraph {
         let category = |entry: &StepEntry<'_>| {
             let step = &plan.steps[entry.steps[0]];
             let verb = entry.title.split(' ').next().unwrap_or_default().to_owned();
-            (css_class(step), verb, step.action.object().map(|key| key.kind))
+            let kind = step.action.object().map(|key| key.kind);
+            StepCategory { css_class: css_class(step), verb, kind }
         };
         let before = |entry: &StepEntry<'_>| {
             entry.after.iter().map(|number| entry_index(*number, entries)).collect()
@@ -87,14 +94,14 @@ impl EntryGraph {
             boxes.iter().map(|step_box| step_box.after.iter().copied().collect()).collect();
         let before = transitive_reduction(&after);
         let dependents = reversed(&before);
-        let effect = |index: usize| self.categories[boxes[index].entries[0]].0;
+        let effect = |index: usize| self.categories[boxes[index].entries[0]].css_class;
         let same = numbered(
             (0..boxes.len()).map(|index| (&before[index], &dependents[index], effect(index))),
         );
         let mut merged = group_into_boxes(&before, &same);
         for step_box in &mut merged {
             step_box.entries =
-                step_box.entries.iter().flat_map(|one| &boxes[*one].entries).copied().collect();
+                step_box.entries.iter().flat_map(|index| &boxes[*index].entries).copied().collect();
             step_box.entries.sort_unstable();
         }
         merged
@@ -105,10 +112,9 @@ impl EntryGraph {
 fn group_into_boxes(before: &[BTreeSet<usize>], numbers: &[usize]) -> Vec<StepBox> {
     let layers = layers(before);
     let mut groups: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-    numbers
-        .iter()
-        .enumerate()
-        .for_each(|(entry, number)| groups.entry(*number).or_default().push(entry));
+    for (entry, number) in numbers.iter().enumerate() {
+        groups.entry(*number).or_default().push(entry);
+    }
     let mut groups: Vec<Vec<usize>> = groups.into_values().collect();
     groups.sort_by_key(|group| (layers[group[0]], group[0]));
     let mut box_of_entry = vec![0; before.len()];
@@ -153,9 +159,9 @@ fn transitive_reduction(before: &[BTreeSet<usize>]) -> Vec<BTreeSet<usize>> {
 fn reversed(before: &[BTreeSet<usize>]) -> Vec<BTreeSet<usize>> {
     let mut dependents = vec![BTreeSet::new(); before.len()];
     for (at, all) in before.iter().enumerate() {
-        all.iter().for_each(|dependency| {
+        for dependency in all {
             dependents[*dependency].insert(at);
-        });
+        }
     }
     dependents
 }

@@ -9,23 +9,36 @@ pub(super) const WIDTH: f64 = 256.0;
 
 const DUMMY_WIDTH: f64 = 12.0;
 
-/// The horizontal gap between boxes in a layer and the vertical gap between layers, in pixels.
-const GAP: (f64, f64) = (16.0, 34.0);
+/// The horizontal gap between the boxes of a layer, in pixels.
+const BOX_GAP: f64 = 16.0;
 
-/// The number of layout passes that sort vertices, and that position them. Few layouts change after ten passes. The last pass
+/// The vertical gap between layers, in pixels.
+const LAYER_GAP: f64 = 34.0;
+
+/// The number of layout passes that sort vertices. Few layouts change after ten passes.
+const SORTING_SWEEPS: usize = 12;
+
+/// The number of all layout passes. Those after the sorting only position vertices. The last pass
 /// runs downwards and uses only the vertices above, so that consecutive steps line up vertically.
-const SWEEPS: (usize, usize) = (12, 13);
+const SWEEPS: usize = SORTING_SWEEPS + 13;
 
 /// The maximum number of vertices, including dummies. A larger graph is unreadable and slow to sort.
 const VERTICES_MAX: usize = 3_000;
 
 /// The computed layout, in pixels.
 pub(super) struct GraphLayout {
-    pub(super) size: (f64, f64),
+    pub(super) width: f64,
+    pub(super) height: f64,
     /// The upper left corner of each box.
     pub(super) corners: Vec<(f64, f64)>,
-    /// The source box, the target box and the SVG path of each edge.
-    pub(super) lines: Vec<(usize, usize, String)>,
+    pub(super) edges: Vec<EdgePath>,
+}
+
+/// The SVG path of the edge between two boxes.
+pub(super) struct EdgePath {
+    pub(super) from: usize,
+    pub(super) to: usize,
+    pub(super) path: String,
 }
 
 /// A box, or a dummy vertex where an edge passes through a layer.
@@ -84,20 +97,20 @@ fn vertex(layer: usize, width: f64) -> Vertex {
 /// Sorts and positions the vertices of each row so that edges are short.
 fn position_rows(vertices: &mut [Vertex], rows: &mut [Vec<usize>], max_width: f64) {
     let width =
-        |row: &Vec<usize>| row.iter().map(|index| vertices[*index].width + GAP.0).sum::<f64>();
+        |row: &Vec<usize>| row.iter().map(|index| vertices[*index].width + BOX_GAP).sum::<f64>();
     let max_width = rows.iter().map(width).fold(max_width, f64::max);
     for row in rows.iter() {
         let targets = vec![0.0; row.len()];
         spread(vertices, row, targets, max_width);
     }
-    for sweep in 0..SWEEPS.0 + SWEEPS.1 {
+    for sweep in 0..SWEEPS {
         let is_down = sweep % 2 == 0;
         let order: Vec<usize> =
             if is_down { (0..rows.len()).collect() } else { (0..rows.len()).rev().collect() };
         for layer in order {
             let target = |index: &usize| {
                 let vertex = &vertices[*index];
-                let is_ordered = sweep >= SWEEPS.0 && sweep + 1 < SWEEPS.0 + SWEEPS.1;
+                let is_ordered = sweep >= SORTING_SWEEPS && sweep + 1 < SWEEPS;
                 let neighbours: Vec<usize> = match (is_ordered, is_down) {
                     (true, _) => vertex.above.iter().chain(&vertex.below).copied().collect(),
                     (false, true) => vertex.above.clone(),
@@ -112,7 +125,7 @@ fn position_rows(vertices: &mut [Vertex], rows: &mut [Vec<usize>], max_width: f6
             };
             let mut targets: Vec<(f64, usize)> =
                 rows[layer].iter().map(|index| (target(index), *index)).collect();
-            if sweep < SWEEPS.0 {
+            if sweep < SORTING_SWEEPS {
                 targets.sort_by(|one, other| one.0.total_cmp(&other.0));
             }
             rows[layer] = targets.iter().map(|(_, index)| *index).collect();
@@ -125,7 +138,7 @@ fn position_rows(vertices: &mut [Vertex], rows: &mut [Vec<usize>], max_width: f6
 /// Positions a row's vertices as close to `targets` as their neighbours and `max_width` allow. Overlaps are resolved once by
 /// shifting right and once by shifting left, and each vertex takes the average of both positions.
 fn spread(vertices: &mut [Vertex], row: &[usize], mut targets: Vec<f64>, max_width: f64) {
-    let width = |at: usize| vertices[row[at]].width + GAP.0;
+    let width = |at: usize| vertices[row[at]].width + BOX_GAP;
     let min_distance = |at: usize| f64::midpoint(width(at - 1), width(at));
     let needed: f64 = (0..row.len()).map(width).sum();
     let mut least = -max_width / 2.0;
@@ -158,7 +171,7 @@ fn build_layout(
     for row in rows {
         let bottom = top + row.iter().map(height).fold(0.0, f64::max);
         spans.push((top, bottom));
-        top = bottom + GAP.1;
+        top = bottom + LAYER_GAP;
     }
     let edge = |side: f64| {
         vertices.iter().map(move |vertex| side.mul_add(vertex.width / 2.0, vertex.center))
@@ -176,13 +189,14 @@ fn build_layout(
                 "V{from:.0}C{x:.0} {half:.0} {next:.0} {half:.0} {next:.0} {to:.0}"
             ));
         }
-        (first, route[route.len() - 1], path)
+        EdgePath { from: first, to: route[route.len() - 1], path }
     };
     GraphLayout {
-        size: (right - left + 2.0, top - GAP.1 + 1.0),
+        width: right - left + 2.0,
+        height: top - LAYER_GAP + 1.0,
         corners: (0..heights.len())
             .map(|index| (center(index) - WIDTH / 2.0, spans[vertices[index].layer].0))
             .collect(),
-        lines: routes.iter().map(path).collect(),
+        edges: routes.iter().map(path).collect(),
     }
 }

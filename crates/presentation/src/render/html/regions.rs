@@ -15,11 +15,24 @@ use crate::render::text::unwrap_lines;
 /// The maximum number of moves in an expanded table. A longer table is collapsed.
 const OPEN_MAX: usize = 30;
 
-/// The count and the bytes of the replicas that one member sends and receives.
+/// The replicas that one member sends and receives.
 #[derive(Default)]
 struct Transfers {
-    sent: (usize, u64),
-    received: (usize, u64),
+    sent: ReplicaTotal,
+    received: ReplicaTotal,
+}
+
+#[derive(Clone, Copy, Default)]
+struct ReplicaTotal {
+    count: usize,
+    bytes: u64,
+}
+
+impl ReplicaTotal {
+    fn add_replica(&mut self, bytes: u64) {
+        self.count += 1;
+        self.bytes = self.bytes.saturating_add(bytes);
+    }
 }
 
 pub(super) fn section(plan: &Plan) -> Markup {
@@ -43,16 +56,14 @@ fn planned_moves<'a>(plan: &Plan, impact: &'a RegionImpact) -> Option<&'a MoveSu
 }
 
 fn moves(impact: &RegionImpact, moving: &MoveSummary) -> Markup {
-    let words = driver(impact.engine).info().terms;
+    let terms = driver(impact.engine).info().terms;
     let mut transfers: BTreeMap<&str, Transfers> = BTreeMap::new();
     for replica in &moving.moves {
-        let sent = &mut transfers.entry(&replica.from).or_default().sent;
-        *sent = (sent.0 + 1, sent.1.saturating_add(replica.bytes));
-        let received = &mut transfers.entry(&replica.to).or_default().received;
-        *received = (received.0 + 1, received.1.saturating_add(replica.bytes));
+        transfers.entry(&replica.from).or_default().sent.add_replica(replica.bytes);
+        transfers.entry(&replica.to).or_default().received.add_replica(replica.bytes);
     }
-    let most =
-        transfers.values().map(|member| member.sent.0.max(member.received.0)).max().unwrap_or(1);
+    let most = transfers.values().map(|member| member.sent.count.max(member.received.count));
+    let most = most.max().unwrap_or(1);
     let size = |size: u64| impact.bytes.map(|_| bytes(size));
     html! {
         table {
@@ -62,12 +73,12 @@ fn moves(impact: &RegionImpact, moving: &MoveSummary) -> Markup {
                 @for (member, share) in &transfers {
                     tr {
                         th scope="row" { (name(member)) }
-                        @for ((count, all), class) in [(share.sent, "goes"), (share.received, "comes")] {
+                        @for (total, class) in [(share.sent, "goes"), (share.received, "comes")] {
                             td {
-                                @if count > 0 {
-                                    (plural(count, words.replica))
-                                    @if let Some(size) = size(all) { ", " (size) }
-                                    (bar(count, most, class))
+                                @if total.count > 0 {
+                                    (plural(total.count, terms.replica))
+                                    @if let Some(size) = size(total.bytes) { ", " (size) }
+                                    (bar(total.count, most, class))
                                 } @else { "none" }
                             }
                         }
@@ -80,7 +91,7 @@ fn moves(impact: &RegionImpact, moving: &MoveSummary) -> Markup {
             table {
                 thead {
                     tr {
-                        th scope="col" { (capitalized(words.group)) }
+                        th scope="col" { (capitalized(terms.group)) }
                         th scope="col" { "Before" }
                         th scope="col" { "After" }
                         @if impact.bytes.is_some() { th scope="col" { "Size" } }

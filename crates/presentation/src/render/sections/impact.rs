@@ -4,7 +4,7 @@ use tsinfra_model::plan::impact::Impact;
 use tsinfra_model::plan::{Plan, PlanSummary};
 use tsinfra_model::wording::summarize_names;
 
-use crate::render::text::{bytes, count, seconds, wrap};
+use crate::render::text::{bytes, count, paragraph, seconds};
 
 const LABEL_WIDTH: usize = 15;
 
@@ -15,7 +15,7 @@ pub(crate) fn text(plan: &Plan) -> String {
     }
     let lines = rows(plan, &plan.impact()).map(|(label, value)| {
         let first = format!("  {:LABEL_WIDTH$}", format!("{label}:"));
-        wrap(&value, &first, &" ".repeat(first.len())) + "\n"
+        paragraph(&value, &first, &" ".repeat(first.len()))
     });
     // A refused change may have no steps, so the summary of a blocked plan is only a lower bound.
     let scope = if plan.refusals.is_empty() {

@@ -10,7 +10,7 @@ use tsinfra_model::wording::{
 };
 
 use crate::render::sections::leaders;
-use crate::render::text::{bytes, count, wrap};
+use crate::render::text::{bytes, count, paragraph};
 
 const MAX_NAMED_MEMBERS: usize = 3;
 
@@ -18,22 +18,16 @@ pub fn section(plan: &Plan) -> String {
     plan.impacts.iter().map(|impact| format_impact(plan, impact, false)).collect()
 }
 
-pub fn section_in_full(plan: &Plan) -> String {
-    plan.impacts.iter().map(|impact| format_impact(plan, impact, true)).collect()
-}
-
 pub(crate) fn format_impact(plan: &Plan, impact: &RegionImpact, is_full: bool) -> String {
-    let (mut text, rebalances) = ("\n".to_owned(), plan.rebalances(impact));
-    let RegionImpact { cluster, groups, replicas, members, joining, departing: leaving, .. } =
-        impact;
-    let words = driver(impact.engine).info().terms;
+    let RegionImpact { cluster, groups, replicas, members, joining, departing, .. } = impact;
+    let terms = driver(impact.engine).info().terms;
     let size = impact.bytes.map(|size| format!(" ({})", bytes(size))).unwrap_or_default();
     let added = match joining {
         0 => None,
         1 => Some("1 member will be added".to_owned()),
         more => Some(format!("{} members will be added", format_thousands(*more))),
     };
-    let removed = match leaving.split_at(leaving.len().min(MAX_NAMED_MEMBERS)) {
+    let removed = match departing.split_at(departing.len().min(MAX_NAMED_MEMBERS)) {
         ([], _) => None,
         ([one], []) => Some(format!("{one} will be removed")),
         (named, []) => Some(format!("{} will be removed", named.join(", "))),
@@ -43,53 +37,51 @@ pub(crate) fn format_impact(plan: &Plan, impact: &RegionImpact, is_full: bool) -
         }
     };
     let change: Vec<String> = added.into_iter().chain(removed).collect();
-    let change = match change.is_empty() {
-        true if impact.separates => "some replicas share a node or a zone".to_owned(),
-        true => "the data is unbalanced".to_owned(),
-        false => change.join("; "),
+    let change = if !change.is_empty() {
+        change.join("; ")
+    } else if impact.separates {
+        "some replicas share a node or a zone".to_owned()
+    } else {
+        "the data is unbalanced".to_owned()
     };
     let head = format!(
         "{} in cluster.{cluster}: {} members hold {} replicas of {} {}s{size}; {change}.",
-        capitalized(&format!("{}s", words.shard)),
+        capitalized(&format!("{}s", terms.shard)),
         format_thousands(*members),
         format_thousands(*replicas),
         format_thousands(*groups),
-        words.group,
+        terms.group,
     );
-    write_wrapped(&mut text, &head, "", "  ");
+    let mut text = format!("\n{}", paragraph(&head, "", "  "));
     for (number, at, domain) in
         [(impact.on_one_node, "on", "Kubernetes node"), (impact.in_one_zone, "in", "zone")]
     {
         if number > 0 {
-            let groups = count(usize::try_from(number).unwrap_or(usize::MAX), words.group);
+            let groups = count(usize::try_from(number).unwrap_or(usize::MAX), terms.group);
             let have = if number == 1 { "has" } else { "have" };
             let line = format!(
                 "{groups} {have} all replicas {at} one {domain} and would be unavailable if that {domain} failed."
             );
-            write_wrapped(&mut text, &line, "  ", "  ");
+            write_indented(&mut text, &line);
         }
     }
     if let Some(forecast) = &impact.forecast {
         write_forecast(&mut text, forecast, *joining);
     }
     if let Some(moving) = &impact.moving {
-        let later = if plan.adds_groups(impact) {
-            " once new series have filled the added region groups"
-        } else {
-            ""
-        };
-        moves(&mut text, (impact, moving), rebalances, later);
+        write_moves(&mut text, plan, impact, moving);
     }
     if is_full {
         if let Some(counts) = &impact.leaders {
-            let line = leaders::line(counts, &format!("Current {}", words.id_prefix));
-            write_wrapped(&mut text, &format!("{line}."), "  ", "  ");
+            let line = leaders::line(counts, &format!("Current {}", terms.id_prefix));
+            write_indented(&mut text, &format!("{line}."));
         }
-        impact.forecast.iter().for_each(|forecast| write_forecast_table(&mut text, forecast));
-        impact
-            .moving
-            .iter()
-            .for_each(|moving| write_move_details(&mut text, impact, moving, rebalances));
+        if let Some(forecast) = &impact.forecast {
+            write_forecast_table(&mut text, forecast);
+        }
+        if let Some(moving) = &impact.moving {
+            write_move_details(&mut text, impact, moving, plan.rebalances(impact));
+        }
     }
     text
 }
@@ -103,7 +95,7 @@ fn write_forecast(text: &mut String, forecast: &GrowthForecast, joining: u64) {
     let new = new_members_phrase(joining);
     let share = percent(forecast.new_member_share.into());
     let line = format!("Existing data will not move; {new} will store {share} of new data.");
-    write_wrapped(text, &line, "  ", "  ");
+    write_indented(text, &line);
     let kept = forecast.retained_partitions.map(|kept| {
         format!(
             " and a retention period of {}",
@@ -123,13 +115,13 @@ fn write_forecast(text: &mut String, forecast: &GrowthForecast, joining: u64) {
         ),
         None => format!("At {rate}, {new} will never catch up with the existing members."),
     };
-    write_wrapped(text, &line, "  ", "  ");
+    write_indented(text, &line);
 }
 
 fn write_forecast_table(text: &mut String, forecast: &GrowthForecast) {
     let heading = "Projected distribution (columns: share of all data on the new members, fullest member as a percentage of \
          the average, emptiest member as a percentage of the average):";
-    write_wrapped(text, heading, "  ", "  ");
+    write_indented(text, heading);
     for after in &forecast.points {
         let when = match after.partitions {
             0 => "now".to_owned(),
@@ -149,36 +141,30 @@ fn write_forecast_table(text: &mut String, forecast: &GrowthForecast) {
 }
 
 /// Writes how much data a plan moves between database nodes, or that the plan moves none.
-fn moves(
-    text: &mut String,
-    (impact, moving): (&RegionImpact, &MoveSummary),
-    rebalances: bool,
-    later: &str,
-) {
+fn write_moves(text: &mut String, plan: &Plan, impact: &RegionImpact, moving: &MoveSummary) {
     let is_scale_in = !impact.departing.is_empty();
+    let (moved, time) = (moved(impact, moving), duration(impact, moving));
     let line = match (moving.moves.is_empty(), impact.forecast.is_some()) {
         // The members are empty, or their data is lost. The steps show which.
         (true, _) if is_scale_in => "No data will move.".to_owned(),
-        (false, _) if is_scale_in => format!(
-            "{} will move to the remaining members.{}",
-            moved(impact, moving),
-            duration(impact, moving)
-        ),
-        (false, _) if impact.separates => format!(
-            "{} will move to other nodes or zones, as `spread` requires.{}",
-            moved(impact, moving),
-            duration(impact, moving)
-        ),
-        (false, _) if rebalances => format!(
-            "{} will move, so that the members are {}{later}.{}",
-            moved(impact, moving),
-            if moving.members_out_of_bounds == 0 { "balanced" } else { "more evenly balanced" },
-            duration(impact, moving)
-        ),
+        (false, _) if is_scale_in => format!("{moved} will move to the remaining members.{time}"),
+        (false, _) if impact.separates => {
+            format!("{moved} will move to other nodes or zones, as `spread` requires.{time}")
+        }
+        (false, _) if plan.rebalances(impact) => {
+            let balanced =
+                if moving.members_out_of_bounds == 0 { "balanced" } else { "more evenly balanced" };
+            let later = if plan.adds_groups(impact) {
+                " once new series have filled the added region groups"
+            } else {
+                ""
+            };
+            format!("{moved} will move, so that the members are {balanced}{later}.{time}")
+        }
         (_, true) => return,
         (_, false) => format!("This plan moves no data to {}.", new_members_phrase(impact.joining)),
     };
-    write_wrapped(text, &line, "  ", "  ");
+    write_indented(text, &line);
 }
 
 /// Formats the number and total size of the replicas to move, such as `70 replicas (6.2 GiB)`.
@@ -224,7 +210,7 @@ fn write_move_details(
 ) {
     let is_scale_in = !impact.departing.is_empty();
     if let Some(obstacle) = &moving.obstacle {
-        write_wrapped(text, obstacle, "  ", "  ");
+        write_indented(text, obstacle);
     }
     if moving.moves.is_empty() {
         return;
@@ -232,7 +218,7 @@ fn write_move_details(
     if !rebalances && !is_scale_in {
         let (moved, time) = (moved(impact, moving), duration(impact, moving));
         let line = format!("To rebalance immediately, {moved} would have to move.{time}");
-        write_wrapped(text, &line, "  ", "  ");
+        write_indented(text, &line);
     }
     let count_of = |number: u64| match impact.bytes {
         Some(_) => bytes(number),
@@ -256,7 +242,7 @@ fn write_move_details(
             ""
         }
     );
-    write_wrapped(text, &line, "  ", "  ");
+    write_indented(text, &line);
 }
 
 /// Formats thousandths as a percentage: `25%`, `2.5%`.
@@ -267,6 +253,6 @@ fn percent(thousandths: u64) -> String {
     }
 }
 
-fn write_wrapped(text: &mut String, line: &str, first: &str, rest: &str) {
-    let _ = writeln!(text, "{}", wrap(line, first, rest));
+fn write_indented(text: &mut String, line: &str) {
+    text.push_str(&paragraph(line, "  ", "  "));
 }

@@ -1,7 +1,6 @@
 //! Formats the steps of a plan as a numbered list in execution order.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
 use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::driver;
@@ -11,7 +10,7 @@ use tsinfra_model::plan::region_impact::RegionMove;
 use tsinfra_model::plan::step::{Action, Risk, Step, StepId, Until};
 use tsinfra_model::wording::{bytes, count, format_thousands};
 
-use crate::render::text::{seconds, wrap};
+use crate::render::text::{paragraph, seconds};
 
 /// The most consecutive replica moves that a plan lists one by one. A longer run becomes one entry, except with `--full`.
 const MAX_LISTED_MOVES: usize = 6;
@@ -86,18 +85,18 @@ fn moved_group(step: &Step) -> Option<i64> {
 
 fn entry<'a>(
     plan: &Plan,
-    one: &'a [&'a StepId],
+    steps: &'a [&'a StepId],
     numbers: &BTreeMap<&StepId, usize>,
 ) -> StepEntry<'a> {
-    let step = &plan.steps[one[0]];
+    let step = &plan.steps[steps[0]];
     let mut after: Vec<usize> =
         step.after.iter().filter_map(|id| numbers.get(id).copied()).collect();
     after.sort_unstable();
     let timeout = || seconds(step.timeout_seconds);
     let until = || format!("until {} (timeout {})", until(&step.until), timeout());
     StepEntry {
-        first: numbers[one[0]],
-        steps: one,
+        first: numbers[steps[0]],
+        steps,
         title: step.title.clone(),
         after,
         until: step.until.waits().then(until),
@@ -125,15 +124,15 @@ fn collapsed_entry<'a>(
         .and_then(|impact| impact.moving.as_ref())
         .into_iter()
         .flat_map(|moving| &moving.moves)
-        .filter(|one| groups.contains(&one.region))
+        .filter(|replica| groups.contains(&replica.region))
         .collect();
     let word = impact.map_or("region replica", |impact| driver(impact.engine).info().terms.replica);
-    let size = moves.iter().fold(0_u64, |sum, one| sum.saturating_add(one.bytes));
+    let size = moves.iter().fold(0_u64, |sum, replica| sum.saturating_add(replica.bytes));
     let size = if size > 0 { format!(" ({})", bytes(size)) } else { String::new() };
     let members = |endpoint: fn(&RegionMove) -> &str| {
-        names_or_count(moves.iter().map(|one| endpoint(one)).collect())
+        names_or_count(moves.iter().map(|replica| endpoint(replica)).collect())
     };
-    let (from, to) = (members(|one| &one.from), members(|one| &one.to));
+    let (from, to) = (members(|replica| &replica.from), members(|replica| &replica.to));
     let title = format!(
         "move {} {word}s{size} from {from} to {to}",
         format_thousands(u64::try_from(moves.len()).unwrap_or(u64::MAX))
@@ -185,13 +184,12 @@ impl StepEntry<'_> {
             1 => format!("  {number:>3}  "),
             _ => format!("{number:>5}  "),
         };
-        let mut text = wrap(&self.title, &first, "       ") + "\n";
+        let mut text = paragraph(&self.title, &first, "       ");
         let after = (!self.after.is_empty()).then(|| format!("after {}", ranges(&self.after)));
         let details: Vec<&str> = after.iter().chain(&self.until).map(String::as_str).collect();
         let details = (!details.is_empty()).then(|| details.join("; "));
         for line in details.iter().chain(&self.warning) {
-            // Writing to a String cannot fail.
-            let _ = writeln!(text, "{}", wrap(line, "       ", "       "));
+            text.push_str(&paragraph(line, "       ", "       "));
         }
         text
     }
