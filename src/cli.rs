@@ -13,6 +13,7 @@ mod holder;
 mod options;
 mod planning;
 mod terminal;
+mod value_parsers;
 mod worlds;
 
 use std::process::ExitCode;

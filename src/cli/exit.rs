@@ -1,5 +1,6 @@
 //! The exit codes, and the errors that map to them.
 
+use std::fmt::Display;
 use std::process::ExitCode;
 
 use crate::language::StackErrors;
@@ -46,6 +47,7 @@ impl From<ReconcileEnd> for Exit {
     }
 }
 
+/// The reason why a command failed. `Screen::print_error` prints the message and the fix apart.
 #[derive(Debug)]
 pub(super) enum CommandError {
     /// The stack file has errors.
@@ -60,13 +62,25 @@ pub(super) enum CommandError {
 
 impl CommandError {
     /// Creates an error with a suggested fix.
-    pub(super) fn new(message: impl Into<String>, help: impl Into<String>) -> Self {
-        Self::Other { message: message.into(), help: Some(help.into()), exit_code: Exit::Error }
+    pub(super) fn new(message: impl Display, help: impl Display) -> Self {
+        Self::Other {
+            message: message.to_string(),
+            help: Some(help.to_string()),
+            exit_code: Exit::Error,
+        }
     }
 
     /// Creates an error without a suggested fix.
-    pub(super) fn without_help(message: impl Into<String>) -> Self {
-        Self::Other { message: message.into(), help: None, exit_code: Exit::Error }
+    pub(super) fn without_help(message: impl Display) -> Self {
+        Self::Other { message: message.to_string(), help: None, exit_code: Exit::Error }
+    }
+
+    /// Replaces the exit code. Errors in a stack file always exit with [`Exit::Error`].
+    pub(super) fn with_exit_code(mut self, exit: Exit) -> Self {
+        if let Self::Other { exit_code, .. } = &mut self {
+            *exit_code = exit;
+        }
+        self
     }
 
     pub(super) fn exit_code(&self) -> Exit {
@@ -79,7 +93,7 @@ impl CommandError {
 
 impl From<ReadError> for CommandError {
     fn from(error: ReadError) -> Self {
-        Self::without_help(error.to_string())
+        Self::without_help(error)
     }
 }
 

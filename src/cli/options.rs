@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use super::input::inputs::InputOptions;
+use super::value_parsers;
 use crate::plan::selection::{Address, Selection};
-use crate::stack;
 
 /// The positional argument for the stack file.
 #[derive(Clone, Debug, Args)]
@@ -76,15 +76,9 @@ impl SelectionOptions {
 pub(super) struct LockOptions {
     /// How long to wait for the lock if another apply or destroy holds it. The lock of a crashed process
     /// expires after 60s
-    #[arg(long = "lock-timeout", value_name = "DURATION", default_value = "90s", value_parser = patience)]
-    pub(super) patience: Duration,
-}
-
-fn patience(text: &str) -> Result<Duration, String> {
-    if matches!(text, "0" | "0s") {
-        return Ok(Duration::ZERO);
-    }
-    stack::duration::parse_seconds(text).map(Duration::from_secs).map_err(|error| error.to_string())
+    #[arg(long = "lock-timeout", value_name = "DURATION", default_value = "90s")]
+    #[arg(value_parser = value_parsers::timeout)]
+    pub(super) timeout: Duration,
 }
 
 /// The shared options of `adopt`, `forget`, `restart`, `repair` and `replace`.

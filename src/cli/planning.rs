@@ -33,19 +33,13 @@ pub(super) fn request<'a>(
     ReconcileRequest { planning, operation, invocation, sources }
 }
 
-pub(super) fn failure(source: &StackSource, why: PlanError) -> CommandError {
-    match why {
-        PlanError::Read(unseen) => unseen.into(),
-        PlanError::Cycle(cycle) => CommandError::without_help(cycle.to_string()),
-        PlanError::UnknownAddress(unknown) => CommandError::without_help(unknown.to_string()),
-        PlanError::PartialDestroy(not_whole) => {
-            CommandError::without_help(source.invocation.expand_commands(&not_whole.to_string()))
+pub(super) fn failure(source: &StackSource, error: PlanError) -> CommandError {
+    match error {
+        PlanError::Read(_) | PlanError::Cycle(_) | PlanError::UnknownAddress(_) => {
+            CommandError::without_help(error)
         }
-        PlanError::UnknownNode(no_node) => {
-            CommandError::without_help(source.invocation.expand_commands(&no_node.to_string()))
-        }
-        PlanError::UnknownMember(no_member) => {
-            CommandError::without_help(source.invocation.expand_commands(&no_member.to_string()))
+        PlanError::PartialDestroy(_) | PlanError::UnknownNode(_) | PlanError::UnknownMember(_) => {
+            CommandError::without_help(source.invocation.expand_commands(&error.to_string()))
         }
     }
 }

@@ -107,7 +107,7 @@ impl<'a> Terminal<'a> {
         let reconciler = Reconciler {
             world,
             holder: &holder::name(),
-            lock_timeout: self.options.lock.patience,
+            lock_timeout: self.options.lock.timeout,
             stop: &printer.stop,
             limits: self.limits,
             approve: &|plan| {

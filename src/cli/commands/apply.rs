@@ -1,6 +1,7 @@
 //! `tsinfra apply`: applies a stack file or a saved plan.
 
 use std::path::PathBuf;
+use std::str::FromStr;
 
 use clap::Args;
 
@@ -64,7 +65,7 @@ pub(crate) struct ApplyOptions {
     pub(crate) allow: Vec<StepKind>,
     /// Start a restart or a data move only if it is expected to finish in this window: "[DAYS] FROM-TO ZONE", or
     /// `stack` for the stack's `unattended.window`
-    #[arg(long, value_name = "WINDOW", value_parser = window)]
+    #[arg(long, value_name = "WINDOW")]
     pub(crate) window: Option<WindowChoice>,
     /// Only update the stack's state to match the live objects
     #[arg(long, conflicts_with_all = ["addresses", "targets", "excludes"])]
@@ -89,11 +90,11 @@ pub(crate) enum WindowChoice {
     Given(MaintenanceWindow),
 }
 
-fn window(text: &str) -> Result<WindowChoice, String> {
-    if text == "stack" {
-        Ok(WindowChoice::FromStack)
-    } else {
-        text.parse().map(WindowChoice::Given)
+impl FromStr for WindowChoice {
+    type Err = <MaintenanceWindow as FromStr>::Err;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text == "stack" { Ok(Self::FromStack) } else { text.parse().map(Self::Given) }
     }
 }
 
@@ -218,9 +219,9 @@ fn apply_saved_plan(
     if !plan.refusals.is_empty() {
         return Ok(Exit::Refused);
     }
-    if let (Err(CommandError::Other { message: what, .. }), true) = (&sources_check, options.json) {
-        screen.json_line(&render::json::diagnostic(what));
-        let outcome = ApplyOutcome { stale: Some(what.clone()), ..ApplyOutcome::default() };
+    if let (Err(CommandError::Other { message, .. }), true) = (&sources_check, options.json) {
+        screen.json_line(&render::json::diagnostic(message));
+        let outcome = ApplyOutcome { stale: Some(message.clone()), ..ApplyOutcome::default() };
         screen.json_line(&render::json::outcome_message(plan, &outcome, false, plan.steps.len()));
         return Ok(Exit::Halted);
     }
@@ -233,18 +234,12 @@ fn apply_saved_plan(
     }
     let world = worlds::open(&connection, None, worlds::AccessMode::Write, screen)?;
     if world.target() != plan.basis.target {
-        return Err(CommandError::Other {
-            message: format!(
-                "the plan was created for {}, but the kubeconfig points to {}",
-                plan.basis.target,
-                world.target()
-            ),
-            help: Some(
-                "use the kubeconfig that the plan was created with, or create a new plan"
-                    .to_owned(),
-            ),
-            exit_code: Exit::Halted,
-        });
+        let (planned, current) = (&plan.basis.target, world.target());
+        let error = CommandError::new(
+            format!("the plan was created for {planned}, but the kubeconfig points to {current}"),
+            "use the kubeconfig that the plan was created with, or create a new plan",
+        );
+        return Err(error.with_exit_code(Exit::Halted));
     }
     let exit = terminal.drive(&world, async |reconciler| reconciler.run_saved(plan).await)?;
     let exit = Exit::from(exit.map_err(|error| saved_plan_failure(plan, error))?);
@@ -252,14 +247,15 @@ fn apply_saved_plan(
 }
 
 fn saved_plan_failure(plan: &Plan, error: SavedApplyError) -> CommandError {
-    let message = error.to_string();
-    let (help, exit_code) = match error {
-        SavedApplyError::Read(_) => (None, Exit::Error),
+    match &error {
+        SavedApplyError::Read(_) => CommandError::without_help(error),
         SavedApplyError::Stale(_) => {
             let command = plan.effective_invocation().command("plan STACK");
-            (Some(format!("run `{command}` to create a new plan")), Exit::Halted)
+            let help = format!("run `{command}` to create a new plan");
+            CommandError::new(error, help).with_exit_code(Exit::Halted)
         }
-        SavedApplyError::Forbidden(refusal) => (Some(refusal.help), Exit::Refused),
-    };
-    CommandError::Other { message, help, exit_code }
+        SavedApplyError::Forbidden(refusal) => {
+            CommandError::new(&error, &refusal.help).with_exit_code(Exit::Refused)
+        }
+    }
 }

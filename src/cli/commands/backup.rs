@@ -1,6 +1,7 @@
 //! `tsinfra backup`, `backups` and `drill`.
 
 use std::cell::RefCell;
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Map, Value, json};
@@ -11,8 +12,8 @@ use crate::cli::input::source;
 use crate::cli::options::{ConsentOptions, LockOptions, RunOptions, StackArgument, TargetOptions};
 use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
+use crate::cli::value_parsers::backup_id;
 use crate::cli::{planning, worlds};
-use crate::language::is_dns_label;
 use crate::plan::PlanPurpose;
 use crate::plan::selection::Selection;
 use crate::reconcile::drill::{DrillError, DrillRequest};
@@ -92,12 +93,6 @@ pub(crate) struct DrillOptions {
     pub(crate) consent: ConsentOptions,
 }
 
-pub(super) fn backup_id(text: &str) -> Result<String, String> {
-    is_dns_label(text)
-        .then(|| text.to_owned())
-        .ok_or_else(|| "use an ID that `tsinfra backups` lists".to_owned())
-}
-
 /// Returns the backup with this name or address, or all backups.
 pub(super) fn select<'a>(
     stack: &'a Stack,
@@ -163,7 +158,7 @@ pub(crate) fn list(
     let run = RunOptions {
         auto_approve: true,
         json: options.json,
-        lock: LockOptions { patience: Default::default() },
+        lock: LockOptions { timeout: Duration::ZERO },
     };
     let StackSurvey { stack, observed, .. } =
         Terminal::new(&run, screen).drive(&world, async |reconciler| {
@@ -252,11 +247,11 @@ pub(crate) fn drill(
         let end = end.map_err(|error| match error {
             DrillError::Plan(error) => planning::failure(&source, error),
             DrillError::NoBackup(_) => CommandError::new(
-                error.to_string(),
+                error,
                 "`tsinfra backups` lists the backups, and `tsinfra backup` takes one",
             ),
             DrillError::NoDrillPath(_) => CommandError::new(
-                error.to_string(),
+                error,
                 format!("set `drill_path` in `[{}]` to a directory on the nodes", backup.address()),
             ),
         })?;

@@ -1,6 +1,7 @@
 //! `tsinfra eject`: writes plain manifests, and releases every object of a stack.
 
 use std::cell::Cell;
+use std::error::Error;
 use std::fs;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -70,33 +71,28 @@ pub(crate) fn run(
     terminal.drive(&world, async |reconciler| {
         let survey = survey::observe_for_plan(&world, &source.stack, PlanPurpose::Forget).await?;
         let manifests = render::manifests::plain(&survey);
-        let unwritten = Cell::new(None);
+        let write_manifests = || -> Result<(), Box<dyn Error>> {
+            let yaml = serde_saphyr::to_string_multiple(&manifests)?;
+            atomic_file::replace(&file, format!("{header}{ADVICE}{yaml}").as_bytes(), None)?;
+            let written = count(manifests.len(), "manifest");
+            screen.note(&format!("Wrote {written} to {}.", path.display()));
+            Ok(())
+        };
+        let write_error = Cell::new(None);
         // The file is written before anything is released, so a failure leaves the stack managed.
         let approve = |plan: &Plan| {
-            let write = || {
-                let yaml = serde_saphyr::to_string_multiple(&manifests)
-                    .map_err(|error| error.to_string())?;
-                let text = format!("{header}{ADVICE}{yaml}");
-                atomic_file::replace(&file, text.as_bytes(), None)
-                    .map_err(|error| error.to_string())?;
-                screen.note(&format!(
-                    "Wrote {} to {}.",
-                    count(manifests.len(), "manifest"),
-                    path.display()
-                ));
-                Ok(())
-            };
             (reconciler.approve)(plan)
-                && write().map_err(|why: String| unwritten.set(Some(why))).is_ok()
+                && write_manifests().map_err(|error| write_error.set(Some(error))).is_ok()
         };
         let result = Reconciler { approve: &approve, ..reconciler }.run(&request).await;
-        match unwritten.take() {
-            Some(why) => Err(CommandError::new(
-                format!("cannot write {}: {why}", path.display()),
+        if let Some(error) = write_error.take() {
+            return Err(CommandError::new(
+                format!("cannot write {}: {error}", path.display()),
                 "choose a different file with --out. The stack is still managed",
-            )),
-            None => Ok(result.map_err(|error| planning::failure(&source, error))?.1.into()),
+            ));
         }
+        let (_, end) = result.map_err(|error| planning::failure(&source, error))?;
+        Ok(end.into())
     })?
 }
 

@@ -103,8 +103,8 @@ pub(crate) fn run(
             ))
         }
         result => result,
-    };
-    let imported = imported.map_err(failure)?;
+    }?;
+
     if options.file == Path::new("-") {
         screen.print(&imported.text);
         screen.note(import::report::report(&imported, "stack.toml").trim_end());
@@ -118,31 +118,27 @@ pub(crate) fn run(
 
 fn choose(clusters: &[(String, String)]) -> Result<String, CommandError> {
     let first = clusters.first().map_or("", |(name, _)| name);
-    let question = format!("The namespace has several clusters:\n{}\nWhich one?", list(clusters));
-    init::prompt("SOURCE", (&question, first), |answer| Ok(answer.to_owned()))
+    let lines = clusters.iter().map(|(name, description)| format!("  {name}: {description}\n"));
+    let question =
+        format!("The namespace has several clusters:\n{}Which one?", lines.collect::<String>());
+    init::prompt("SOURCE", &question, first, str::parse)
 }
 
-fn list(clusters: &[(String, String)]) -> String {
-    clusters
-        .iter()
-        .map(|(name, description)| format!("  {name}: {description}"))
-        .collect::<Vec<_>>()
-        .join("\n")
-}
-
-fn failure(error: ImportError) -> CommandError {
-    match error {
-        ImportError::Read(error) => error.into(),
-        ImportError::Refused(why) => CommandError::new(why.reason, why.help),
-        ImportError::Ambiguous(clusters) => {
-            let names: Vec<String> = clusters
-                .iter()
-                .map(|(name, description)| format!("`{name}` ({description})"))
-                .collect();
-            CommandError::new(
-                format!("the namespace has several clusters: {}", names.join(", ")),
-                "add one of these names after the file name",
-            )
+impl From<ImportError> for CommandError {
+    fn from(error: ImportError) -> Self {
+        match error {
+            ImportError::Read(error) => error.into(),
+            ImportError::Refused(why) => Self::new(why.reason, why.help),
+            ImportError::Ambiguous(clusters) => {
+                let names: Vec<String> = clusters
+                    .iter()
+                    .map(|(name, description)| format!("`{name}` ({description})"))
+                    .collect();
+                Self::new(
+                    format!("the namespace has several clusters: {}", names.join(", ")),
+                    "add one of these names after the file name",
+                )
+            }
         }
     }
 }

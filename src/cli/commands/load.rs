@@ -64,7 +64,7 @@ pub(crate) fn run(
     let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?;
     let AnyWorld::Sandbox(sandbox) = &world else {
         return Err(CommandError::new(
-            "`tsinfra load` only works in the sandbox".to_owned(),
+            "`tsinfra load` only works in the sandbox",
             "add --sandbox to load data into a simulated database",
         ));
     };

@@ -91,7 +91,7 @@ pub(crate) fn run(
     progress.finish();
     let forecast = forecast.map_err(|mismatch| {
         CommandError::new(
-            mismatch.to_string(),
+            mismatch,
             "review the output of `tsinfra plan` instead. See docs/commands.md for what the sandbox simulates",
         )
     })?;

@@ -1,10 +1,8 @@
 //! `tsinfra restore`: restores one database, or a time range of it, beside the live data.
 
 use clap::Args;
-use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
 
-use super::backup::{backup_id, select};
+use super::backup::select;
 use crate::backup::format_time;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source;
@@ -12,6 +10,7 @@ use crate::cli::options::{ConsentOptions, RunOptions, TargetOptions};
 use crate::cli::output::screen::Screen;
 use crate::cli::select_cluster;
 use crate::cli::terminal::Terminal;
+use crate::cli::value_parsers::{backup_id, database_name, time};
 use crate::plan::PlanPurpose;
 use crate::plan::invocation::quoted;
 use crate::reconcile::ReconcileOperation;
@@ -61,26 +60,6 @@ pub(crate) struct RestoreOptions {
     pub(crate) run: RunOptions,
     #[command(flatten)]
     pub(crate) consent: ConsentOptions,
-}
-
-/// The longest database name of any engine.
-const NAME_MAX: usize = 256;
-
-fn database_name(text: &str) -> Result<String, String> {
-    let is_valid = (1..=NAME_MAX).contains(&text.len()) && !text.contains(char::is_control);
-    is_valid
-        .then(|| text.to_owned())
-        .ok_or_else(|| format!("use 1 to {NAME_MAX} printable characters"))
-}
-
-fn time(text: &str) -> Result<i64, String> {
-    let in_utc = || text.parse::<DateTime>().and_then(|time| TimeZone::UTC.to_timestamp(time));
-    let time = text.parse::<jiff::Timestamp>().or_else(|_| in_utc());
-    let time = time.ok().filter(|time| time.subsec_nanosecond() == 0);
-    time.map(jiff::Timestamp::as_second).ok_or_else(|| {
-        "use a date or a time in whole seconds, such as 2026-03-01 or 2026-03-01T08:00:00+08:00"
-            .to_owned()
-    })
 }
 
 pub(crate) fn run(

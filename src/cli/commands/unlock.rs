@@ -58,7 +58,7 @@ pub(crate) fn run(
     let swapped = runtime.block_on(world.compare_and_swap(&key, &free, Some(&version)));
     swapped.map_err(|error| {
         CommandError::new(
-            error.to_string(),
+            error,
             "the lock may have changed; check it with `tsinfra status`, then try again",
         )
     })?;

@@ -1,5 +1,6 @@
 //! `tsinfra init`: creates a starter stack file.
 
+use std::fmt::Display;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -10,13 +11,13 @@ use crate::cli::exit::{CommandError, Exit};
 use crate::cli::options::TargetOptions;
 use crate::cli::output::screen::Screen;
 use crate::cli::worlds::{self, AccessMode};
+use crate::cli::{planning, value_parsers};
 use crate::k8s::object::{Kind, Labels};
 use crate::observed::{ListRequest, Observed, ReadScope};
 use crate::plan::Connection;
 use crate::plan::invocation::quoted;
 use crate::planner::facts::objects::nodes::accepts_pods;
 use crate::render::starter::{self, StarterOptions, VolumeSource};
-use crate::stack::nearest::canonical_word;
 use crate::stack::{PodOptions, Reclaim};
 use crate::world::World as _;
 use crate::{language, live};
@@ -46,7 +47,7 @@ pub(crate) struct InitOptions {
     #[arg(value_name = "FILE", default_value = "stack.toml")]
     file: PathBuf,
     /// Database engine: iotdb, tdengine or kaiwudb
-    #[arg(long, value_parser = engine)]
+    #[arg(long, value_parser = value_parsers::engine)]
     engine: Option<EngineKind>,
     /// Volume type
     #[arg(long, value_enum)]
@@ -69,14 +70,6 @@ enum DiskKind {
     Csi,
 }
 
-pub(crate) fn engine(text: &str) -> Result<EngineKind, String> {
-    let word = canonical_word(text);
-    let found = EngineKind::ALL.into_iter().find(|engine| word == engine.as_str());
-    found.ok_or_else(|| {
-        format!("expected one of {}", EngineKind::ALL.map(EngineKind::as_str).join(", "))
-    })
-}
-
 /// Writes a starter stack, and prompts for any missing options.
 pub(crate) fn run(
     options: &InitOptions,
@@ -96,7 +89,8 @@ pub(crate) fn run(
     let engine = match options.engine {
         Some(engine) => engine,
         None => {
-            prompt("--engine", ("Database engine: iotdb, tdengine or kaiwudb?", "iotdb"), engine)?
+            let question = "Database engine: iotdb, tdengine or kaiwudb?";
+            prompt("--engine", question, "iotdb", value_parsers::engine)?
         }
     };
     let observed = read_cluster(target, screen);
@@ -105,7 +99,7 @@ pub(crate) fn run(
         None => {
             let question = "Volume type: local (directories on the nodes) or csi (a StorageClass)?";
             let default = if default_class(&observed).is_some() { "csi" } else { "local" };
-            prompt("--disks", (question, default), |answer| DiskKind::from_str(answer, true))?
+            prompt("--disks", question, default, |answer| DiskKind::from_str(answer, true))?
         }
     };
     let disks = match disks {
@@ -178,10 +172,11 @@ pub(crate) fn stack_name(name: Option<&str>, file: &Path) -> Result<String, Comm
 }
 
 /// Prompts for a value; an empty line selects the default. Without a terminal, returns an error that names the option.
-pub(crate) fn prompt<T>(
+pub(crate) fn prompt<T, E: Display>(
     flag: &str,
-    (question, default): (&str, &str),
-    parse: impl Fn(&str) -> Result<T, String>,
+    question: &str,
+    default: &str,
+    parse: impl Fn(&str) -> Result<T, E>,
 ) -> Result<T, CommandError> {
     let missing = || CommandError::new(format!("{flag} is required"), "see `tsinfra init --help`");
     if !io::stdin().is_terminal() {
@@ -215,7 +210,7 @@ fn read_cluster(target: &TargetOptions, screen: &Screen) -> Observed {
     let Ok(world) = worlds::open(&connection, None, AccessMode::ReadOnly, screen) else {
         return Observed::default();
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = planning::runtime();
     let observed = runtime.ok().and_then(|runtime| runtime.block_on(world.observe(&scope)).ok());
     if observed.is_none() {
         screen.note(

@@ -6,9 +6,9 @@ use db_engine::drivers::driver;
 
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source;
-use crate::cli::offline::init;
 use crate::cli::options::{StackArgument, TargetOptions};
 use crate::cli::output::screen::Screen;
+use crate::cli::value_parsers;
 use crate::render::monitoring;
 
 pub(crate) const ALERTS_EXAMPLES: &str = "\
@@ -45,7 +45,7 @@ pub(crate) struct DashboardOptions {
     #[command(flatten)]
     pub(crate) stack: StackArgument,
     /// The database engine: iotdb, tdengine or kaiwudb [default: the stack's only engine]
-    #[arg(long, value_parser = init::engine)]
+    #[arg(long, value_parser = value_parsers::engine)]
     pub(crate) engine: Option<EngineKind>,
 }
 

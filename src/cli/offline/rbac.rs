@@ -6,6 +6,7 @@ use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source;
 use crate::cli::options::{StackArgument, TargetOptions};
 use crate::cli::output::screen::Screen;
+use crate::cli::value_parsers::{service_account, subject};
 use crate::render::roles::{Grant, yaml};
 
 pub(crate) const EXAMPLES: &str = "\
@@ -62,32 +63,4 @@ pub(crate) fn run(
     };
     screen.print(&yaml(&stack, &grant));
     Ok(Exit::Success)
-}
-
-/// Parses a user or group name. Kubernetes accepts any non-empty string.
-pub(crate) fn subject(text: &str) -> Result<String, String> {
-    match text.trim() {
-        "" => Err("the name must not be empty".to_owned()),
-        name => Ok(name.to_owned()),
-    }
-}
-
-/// Parses a service account name with an optional namespace.
-pub(crate) fn service_account(text: &str) -> Result<String, String> {
-    let is_name = |part: &str| {
-        let is_alphanumeric =
-            |end: Option<char>| end.is_some_and(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
-        let is_allowed =
-            |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '.');
-        part.len() <= 253
-            && is_alphanumeric(part.chars().next())
-            && is_alphanumeric(part.chars().next_back())
-            && part.chars().all(is_allowed)
-    };
-    let mut parts = text.splitn(2, [':', '/']);
-    if parts.all(is_name) {
-        Ok(text.to_owned())
-    } else {
-        Err("expected NAME or NAMESPACE:NAME, using lower-case letters, digits and `-`".to_owned())
-    }
 }

@@ -6,8 +6,8 @@ use crate::cli::exit::CommandError;
 use crate::cli::input::source;
 use crate::cli::options::{StackArgument, TargetOptions};
 use crate::cli::output::screen::Screen;
+use crate::cli::value_parsers::stack_name;
 use crate::cli::worlds::{self, AccessMode, AnyWorld};
-use crate::language::is_dns_label;
 use crate::plan::invocation::Invocation;
 use crate::stack::Target;
 
@@ -18,12 +18,6 @@ pub(crate) struct StackChoice {
     /// The stack's name, instead of a stack file and its inputs [default namespace: the same name]
     #[arg(long, value_name = "NAME", value_parser = stack_name, conflicts_with = "stack")]
     pub(super) name: Option<String>,
-}
-
-fn stack_name(text: &str) -> Result<String, String> {
-    is_dns_label(text)
-        .then(|| text.to_owned())
-        .ok_or_else(|| "use the `name` in the stack's `[stack]`".to_owned())
 }
 
 pub(super) struct StackIdentity {
