@@ -111,7 +111,7 @@ pub async fn import(
     };
     let mut cluster = candidates.pop().ok_or_else(unknown)?.into_cluster(&observed)?;
     cluster.effective = read_effective_settings(world, &cluster.database).await?;
-    let (text, stack, omissions) = describe::stack(request, &cluster)?;
+    let describe::DescribedStack { text, stack, omissions } = describe::stack(request, &cluster)?;
     let objects =
         stack.clusters.values().flat_map(|cluster| foreign::objects(&stack, &observed, cluster));
     let previous = objects.flat_map(|(_, live)| PreviousOwner::of(live));

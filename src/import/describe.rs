@@ -8,7 +8,7 @@ use db_engine::drivers::driver;
 use db_engine::engine::{COPY_THE_DATA, Unsupported};
 use serde_json::{Value, json};
 
-use super::document::StackDocument;
+use super::document::{CarryOver, StackDocument};
 use super::{FoundCluster, FoundPool, ImportRequest, pod};
 use crate::desired::members;
 use crate::k8s::object::{Kind, Labels, ObjectKey};
@@ -25,13 +25,20 @@ const DEFAULTS: [(&str, &str); 3] = [
     ("externalTrafficPolicy", "Cluster"),
 ];
 
-/// Returns the file's text, the stack, and the parts of the old pod templates that the stack lacks.
+pub(super) struct DescribedStack {
+    /// The stack file's content.
+    pub(super) text: String,
+    pub(super) stack: Stack,
+    /// The parts of the old pod templates that the stack lacks, each with the reason.
+    pub(super) omissions: Vec<String>,
+}
+
 pub(super) fn stack(
     request: &ImportRequest<'_>,
     cluster: &FoundCluster<'_>,
-) -> Result<(String, Stack, Vec<String>), Unsupported> {
+) -> Result<DescribedStack, Unsupported> {
     let mut document = StackDocument::default();
-    document.add(&frame(request, cluster));
+    document.add(&stack_and_target(request, cluster));
     document.add(&cluster.at(settings::required(cluster)?));
     let services = services(cluster);
     for (key, live) in &services {
@@ -45,17 +52,17 @@ pub(super) fn stack(
     }
     let defaults = parse(&document)?;
     document.add(&cluster.at(image(cluster, &defaults)));
-    let (mut parts, mut omissions) = settings::optional(cluster);
+    let mut carried = settings::optional(cluster);
     for pool in &cluster.pools {
-        let (more, omitted) = pod::parts(cluster, pool, &defaults);
-        parts.extend(more);
-        omissions.extend(omitted);
+        pod::carry_over(cluster, pool, &defaults, &mut carried);
     }
+    let CarryOver { parts, mut omissions } = carried;
     parse(&document)?;
     omissions.extend(document.add_valid(parts));
     let stack = parse(&document)?;
     let names = stack.with_inherited_names(&stack.names, |_| true);
-    Ok((format!("{HEADER}{}", document.text()), Stack { names, ..stack }, omissions))
+    let text = format!("{HEADER}{}", document.text());
+    Ok(DescribedStack { text, stack: Stack { names, ..stack }, omissions })
 }
 
 fn parse(document: &StackDocument) -> Result<Stack, Unsupported> {
@@ -85,7 +92,7 @@ impl FoundCluster<'_> {
     }
 }
 
-fn frame(request: &ImportRequest<'_>, cluster: &FoundCluster<'_>) -> Value {
+fn stack_and_target(request: &ImportRequest<'_>, cluster: &FoundCluster<'_>) -> Value {
     let marker = format!(".{}.svc.", request.namespace);
     let domain = cluster
         .pools

@@ -53,10 +53,7 @@ pub(super) async fn candidates<'a>(
         };
         match found.iter_mut().find(contains) {
             Some(candidate) => candidate.sets.push(set),
-            None => {
-                let (database, view) = query(world, request, observed, &set).await?;
-                found.push(Candidate { sets: vec![set], database, view });
-            }
+            None => found.push(query(world, request, observed, set).await?),
         }
     }
     found.retain(|candidate| {
@@ -72,12 +69,12 @@ fn is_named(set: &ForeignSet<'_>, request: &ImportRequest<'_>) -> bool {
 }
 
 /// Queries the database of a StatefulSet. Without `--credentials`, first tries the Secret from which the pods read a password.
-async fn query(
+async fn query<'a>(
     world: &dyn World,
     request: &ImportRequest<'_>,
     observed: &Observed,
-    set: &ForeignSet<'_>,
-) -> Result<(DatabaseScope, DatabaseView), ReadError> {
+    set: ForeignSet<'a>,
+) -> Result<Candidate<'a>, ReadError> {
     // The client Service gets the cluster's name.
     let is_free = |name: &&str| {
         !observed.objects.contains_key(&ObjectKey::namespaced(
@@ -111,7 +108,7 @@ async fn query(
             break;
         }
     }
-    Ok((database, view))
+    Ok(Candidate { sets: vec![set], database, view })
 }
 
 impl<'a> Candidate<'a> {

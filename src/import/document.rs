@@ -68,6 +68,14 @@ pub(super) struct OptionalPart {
     pub(super) fragment: Value,
 }
 
+/// The optional parts of a foreign cluster that a stack can express, and those that it cannot.
+#[derive(Default)]
+pub(super) struct CarryOver {
+    pub(super) parts: Vec<OptionalPart>,
+    /// The parts that the stack lacks, each with the reason.
+    pub(super) omissions: Vec<String>,
+}
+
 #[derive(Clone, Default)]
 pub(super) struct StackDocument(Value);
 
@@ -144,20 +152,22 @@ fn merge(base: &mut Value, fragment: &Value) {
     }
 }
 
-/// Returns the comment of a table that has a header, and whether a table at `path` or below it has one.
-fn section(path: &[&str]) -> (Option<&'static str>, bool) {
-    let matches = |pattern: &str| {
-        pattern.split('.').count() >= path.len()
-            && pattern.split('.').zip(path).all(|(part, name)| part == "*" || part == *name)
-    };
-    let mut below = SECTIONS.iter().filter(|(pattern, _)| matches(pattern)).peekable();
-    let has_header = below.peek().is_some();
-    (
-        below
-            .find(|(pattern, _)| pattern.split('.').count() == path.len())
-            .map(|(_, comment)| *comment),
-        has_header,
-    )
+/// Returns whether the table at `path`, or a table below it, has a header.
+fn has_header(path: &[&str]) -> bool {
+    SECTIONS.iter().any(|(pattern, _)| starts_with(pattern, path))
+}
+
+/// Returns the comment above the header of the table at `path`.
+fn comment(path: &[&str]) -> Option<&'static str> {
+    let (_, comment) = SECTIONS.into_iter().find(|(pattern, _)| {
+        pattern.split('.').count() == path.len() && starts_with(pattern, path)
+    })?;
+    (!comment.is_empty()).then_some(comment)
+}
+
+fn starts_with(pattern: &str, path: &[&str]) -> bool {
+    pattern.split('.').count() >= path.len()
+        && pattern.split('.').zip(path).all(|(part, name)| part == "*" || part == *name)
 }
 
 fn ordered(table: &Map<String, Value>) -> Vec<(&str, &Value)> {
@@ -174,14 +184,11 @@ fn ordered(table: &Map<String, Value>) -> Vec<(&str, &Value)> {
 
 fn write_table<'a>(text: &mut String, path: &mut Vec<&'a str>, table: &'a Map<String, Value>) {
     let is_table = |(name, value): &(&str, &Value)| {
-        value.is_object() && section(&[path, &[*name][..]].concat()).1
+        value.is_object() && has_header(&[path, &[*name][..]].concat())
     };
     let (tables, keys): (Vec<_>, Vec<_>) = ordered(table).into_iter().partition(is_table);
     if !keys.is_empty() {
-        let comment = section(path)
-            .0
-            .filter(|comment| !comment.is_empty())
-            .map(|comment| format!("# {comment}\n"));
+        let comment = comment(path).map(|comment| format!("# {comment}\n"));
         let header: Vec<String> = path.iter().map(|name| key(name)).collect();
         text.push_str(&format!("\n{}[{}]\n", comment.unwrap_or_default(), header.join(".")));
         text.extend(

@@ -7,7 +7,7 @@ use db_engine::drivers::driver;
 use db_engine::secret::looks_secret;
 use serde_json::{Value, json};
 
-use super::document::OptionalPart;
+use super::document::{CarryOver, OptionalPart};
 use super::{FoundCluster, FoundPool};
 use crate::desired::members;
 use crate::k8s::object::{Labels, text_map};
@@ -38,7 +38,7 @@ const DEFAULTS: [(&str, &str); 5] = [
 ];
 
 /// The prefixes of the labels and annotations that describe the previous tool.
-const TOOL_MARKS: [&str; 8] = [
+const TOOL_PREFIXES: [&str; 8] = [
     "helm.sh/",
     "meta.helm.sh/",
     "kubectl.kubernetes.io/",
@@ -53,7 +53,7 @@ const TOOL_MARKS: [&str; 8] = [
 pub(super) fn own_annotations(all: Option<&Value>) -> Option<Labels> {
     let mut own = text_map(all);
     own.retain(|name, value| {
-        !TOOL_MARKS.iter().any(|mark| name.starts_with(mark)) && !looks_secret(name, value)
+        !TOOL_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !looks_secret(name, value)
     });
     Some(own).filter(|own| !own.is_empty())
 }
@@ -63,16 +63,16 @@ struct TemplateParts<'a> {
     pool: &'a FoundPool<'a>,
     /// The name of the database container in tsinfra's pod template.
     container: &'static str,
-    parts: Vec<OptionalPart>,
-    omitted: Vec<String>,
+    carried: &'a mut CarryOver,
 }
 
-/// Returns the parts of a pod template that the stack can carry, and the other parts with the reason.
-pub(super) fn parts(
+/// Adds the parts of a pool's pod template to `carried`.
+pub(super) fn carry_over(
     cluster: &FoundCluster<'_>,
     pool: &FoundPool<'_>,
     defaults: &Stack,
-) -> (Vec<OptionalPart>, Vec<String>) {
+    carried: &mut CarryOver,
+) {
     let declared = defaults
         .clusters
         .values()
@@ -80,29 +80,23 @@ pub(super) fn parts(
     let Some(workload) =
         declared.map(|(declared, pool)| members::workload(defaults, declared, pool))
     else {
-        return Default::default();
+        return;
     };
-    let mut all = TemplateParts {
-        cluster,
-        pool,
-        container: workload.container,
-        parts: Vec::new(),
-        omitted: Vec::new(),
-    };
-    all.pod_fields(workload.user_id);
-    all.variables();
-    all.mounts(&workload.persistent_dirs.iter().map(|directory| directory.mount_path).collect());
-    all.other_containers();
+    let mut template = TemplateParts { cluster, pool, container: workload.container, carried };
+    template.pod_fields(workload.user_id);
+    template.variables();
+    template.mounts(&workload.persistent_dirs.iter().map(|dir| dir.mount_path).collect());
+    template.other_containers();
     for option in &pool.config.dropped_options {
-        all.omit(&format!("option {option}"), "tsinfra sets the command line");
+        template.omit(&format!("option {option}"), "tsinfra sets the command line");
     }
-    (all.parts, all.omitted)
 }
 
 impl TemplateParts<'_> {
     fn add(&mut self, name: &str, keys: Value) {
         let name = format!("{name} of {}", self.pool.set.key.name);
-        self.parts.push(OptionalPart { name, fragment: self.cluster.at_pool(self.pool, keys) });
+        let fragment = self.cluster.at_pool(self.pool, keys);
+        self.carried.parts.push(OptionalPart { name, fragment });
     }
 
     fn patch(&mut self, name: &str, spec: Value) {
@@ -110,7 +104,7 @@ impl TemplateParts<'_> {
     }
 
     fn omit(&mut self, name: &str, why: &str) {
-        self.omitted.push(format!("{name} of {}: {why}", self.pool.set.key.name));
+        self.carried.omissions.push(format!("{name} of {}: {why}", self.pool.set.key.name));
     }
 
     fn pod_fields(&mut self, usual_user: Option<i64>) {
@@ -161,16 +155,16 @@ impl TemplateParts<'_> {
 
     fn variables(&mut self) {
         let (set, engine) = (&self.pool.set, driver(self.pool.set.engine));
-        let is_open = |name: &str| {
+        let is_uncovered = |name: &str| {
             !self.pool.config.understood.contains(name) && !["POD_NAME", "TZ"].contains(&name)
         };
-        let add = |all: &mut Self, name: &str, entry: Value| {
-            all.patch(
+        let add = |template: &mut Self, name: &str, entry: Value| {
+            template.patch(
                 &format!("variable {name}"),
-                json!({ "containers": [{ "name": all.container, "env": [entry] }] }),
+                json!({ "containers": [{ "name": template.container, "env": [entry] }] }),
             )
         };
-        for (name, value) in set.resolved.env.iter().filter(|(name, _)| is_open(name)) {
+        for (name, value) in set.resolved.env.iter().filter(|(name, _)| is_uncovered(name)) {
             match set.container.variable(name).filter(|variable| variable.field_path().is_some()) {
                 Some(variable) => add(self, name, variable.0.clone()),
                 None if looks_secret(name, value) => self.omit(

@@ -44,25 +44,32 @@ pub(super) fn table(
     let mut table = StackDocument::default();
     table.add(&cluster.at_pool(pool, keys));
     for (content, template) in &pool.volumes.claim_templates {
-        let (tier, keys, size) = volume(cluster, pool, template)?;
+        let ClaimStorage { tier, tier_keys, size } = claim_storage(cluster, pool, template)?;
         let storage = json!({ "tier": tier, "size": size });
         let storage = if *content == VolumeContent::Data {
             storage
         } else {
             json!({ content.as_str(): storage })
         };
-        table.add(&json!({ "storage": { tier: keys } }));
+        table.add(&json!({ "storage": { tier: tier_keys } }));
         table.add(&cluster.at_pool(pool, json!({ "storage": storage })));
     }
     Ok(table.into_fragment())
 }
 
-/// Returns the tier's name and keys, and the size, of the PVCs from a claim template. PVCs may have been expanded since.
-fn volume<'a>(
+/// The storage tier and the size of the PVCs from one claim template.
+struct ClaimStorage<'a> {
+    tier: String,
+    tier_keys: Value,
+    size: &'a str,
+}
+
+/// Reads the PVCs instead of their template, because they may have been expanded since.
+fn claim_storage<'a>(
     cluster: &FoundCluster<'a>,
     pool: &FoundPool<'_>,
     template: &str,
-) -> Result<(String, Value, &'a str), Unsupported> {
+) -> Result<ClaimStorage<'a>, Unsupported> {
     let key = |ordinal| ObjectKey {
         kind: Kind::PersistentVolumeClaim,
         name: claim_name(template, &names::pod(pool.set.key, ordinal).name),
@@ -89,7 +96,8 @@ fn volume<'a>(
         .to_lowercase();
     let name: String = class.replace('.', "-").chars().take(30).collect();
     let name = if class.is_empty() { "static" } else { name.trim_end_matches('-') };
-    Ok((name.to_owned(), json!({ "kind": "csi", "class": class, "reclaim": reclaim }), size))
+    let tier_keys = json!({ "kind": "csi", "class": class, "reclaim": reclaim });
+    Ok(ClaimStorage { tier: name.to_owned(), tier_keys, size })
 }
 
 fn paths(pool: &FoundPool<'_>) -> BTreeMap<String, String> {

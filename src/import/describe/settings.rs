@@ -8,7 +8,7 @@ use db_engine::engine::{CountKind, Unsupported};
 use db_engine::secret::looks_secret;
 use serde_json::{Value, json};
 
-use crate::import::document::OptionalPart;
+use crate::import::document::{CarryOver, OptionalPart};
 use crate::import::{FoundCluster, FoundPool};
 use crate::observed::foreign;
 
@@ -132,7 +132,7 @@ fn shared<'a>(
 }
 
 /// Returns the remaining settings, and the names of those that must not be written to a file.
-pub(super) fn optional(cluster: &FoundCluster<'_>) -> (Vec<OptionalPart>, Vec<String>) {
+pub(super) fn optional(cluster: &FoundCluster<'_>) -> CarryOver {
     let required = shared(cluster, |name| is_fixed(cluster, name));
     let is_covered = |name: &str| {
         required.contains_key(name) || cluster.effective.iter().any(|setting| setting.name == name)
@@ -159,8 +159,6 @@ pub(super) fn optional(cluster: &FoundCluster<'_>) -> (Vec<OptionalPart>, Vec<St
             }
         }
     }
-    (
-        parts.into_iter().map(|(name, fragment)| OptionalPart { name, fragment }).collect(),
-        secret.into_iter().collect(),
-    )
+    let parts = parts.into_iter().map(|(name, fragment)| OptionalPart { name, fragment });
+    CarryOver { parts: parts.collect(), omissions: secret.into_iter().collect() }
 }
