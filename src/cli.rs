@@ -7,6 +7,7 @@ mod args;
 mod select_cluster;
 mod offline;
 mod input;
+mod command_env;
 mod exit;
 mod help_groups;
 mod holder;
@@ -21,6 +22,7 @@ use std::process::ExitCode;
 use args::{Arguments, CliCommand};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, Parser};
+use command_env::CommandEnv;
 use exit::{CommandError, Exit};
 use options::ColorChoice;
 use output::screen::Screen;
@@ -61,7 +63,7 @@ pub fn main() -> ExitCode {
     };
     let mut screen = Screen::new(arguments.color, arguments.command.json());
     screen.detail = input::verbosity::detail(&arguments.verbose);
-    match run(&arguments, &screen) {
+    match run(&arguments.command, &CommandEnv { target: arguments.target, screen }) {
         Ok(_) if screen.has_write_failed() => {
             screen.note("Error: cannot write to standard output");
             Exit::Error.into()
@@ -74,51 +76,50 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn run(arguments: &Arguments, screen: &Screen) -> Result<Exit, CommandError> {
-    let target = &arguments.target;
-    match &arguments.command {
-        CliCommand::Init(options) => offline::init::run(options, target, screen),
-        CliCommand::Validate(options) => offline::validate::run(options, target, screen),
-        CliCommand::Fmt(options) => offline::format::run(options, screen),
-        CliCommand::Explain(options) => offline::explain::run(options, target, screen),
-        CliCommand::Schema(options) => offline::schema::run(options, screen),
-        CliCommand::Docs(options) => offline::docs::run(options, screen),
-        CliCommand::Plan(options) => commands::plan::run(options, target, screen),
-        CliCommand::Apply(options) => commands::apply::run(options, target, screen),
-        CliCommand::Destroy(options) => commands::destroy::run(options, target, screen),
-        CliCommand::Adopt(options) => commands::ownership::adopt(options, target, screen),
-        CliCommand::Import(options) => commands::import::run(options, target, screen),
-        CliCommand::Eject(options) => commands::eject::run(options, target, screen),
-        CliCommand::Forget(options) => commands::ownership::forget(options, target, screen),
-        CliCommand::Show(options) => offline::show::run(options, target, screen),
-        CliCommand::Restart(options) => commands::restart::run(options, target, screen),
-        CliCommand::Stop(options) => commands::maintenance::stop(options, target, screen),
-        CliCommand::Start(options) => commands::maintenance::start(options, target, screen),
-        CliCommand::Vacate(options) => commands::maintenance::vacate(options, target, screen),
-        CliCommand::Backup(options) => commands::backup::backup(options, target, screen),
-        CliCommand::Backups(options) => commands::backup::list(options, target, screen),
-        CliCommand::Drill(options) => commands::backup::drill(options, target, screen),
-        CliCommand::Restore(options) => commands::restore::run(options, target, screen),
-        CliCommand::Repair(options) => commands::repair::run(options, target, screen),
-        CliCommand::Replace(options) => commands::replace::run(options, target, screen),
-        CliCommand::History(options) => commands::unattended::history::run(options, target, screen),
-        CliCommand::Pause(options) => commands::unattended::pause::pause(options, target, screen),
-        CliCommand::Resume(options) => commands::unattended::pause::resume(options, target, screen),
-        CliCommand::Unattended(options) => commands::unattended::run(options, target, screen),
-        CliCommand::Rehearse(options) => commands::rehearse::run(options, target, screen),
-        CliCommand::Status(options) => commands::status::run(options, target, screen),
-        CliCommand::Connect(options) => commands::connect::run(options, target, screen),
-        CliCommand::Unlock(options) => commands::unlock::run(options, target, screen),
-        CliCommand::Load(options) => commands::load::run(options, target, screen),
-        CliCommand::Sandbox(options) => commands::sandbox::run(options, target, screen),
-        CliCommand::Images(options) => offline::images::run(options, target, screen),
-        CliCommand::Rbac(options) => offline::rbac::run(options, target, screen),
-        CliCommand::Alerts(options) => offline::monitoring::alerts(options, target, screen),
-        CliCommand::Dashboard(options) => offline::monitoring::dashboard(options, target, screen),
-        CliCommand::Graph(options) => commands::graph::run(options, target, screen),
-        CliCommand::Version(options) => offline::version::run(options, screen),
+fn run(command: &CliCommand, env: &CommandEnv) -> Result<Exit, CommandError> {
+    match command {
+        CliCommand::Init(options) => offline::init::run(options, env),
+        CliCommand::Validate(options) => offline::validate::run(options, env),
+        CliCommand::Fmt(options) => offline::format::run(options, &env.screen),
+        CliCommand::Explain(options) => offline::explain::run(options, env),
+        CliCommand::Schema(options) => offline::schema::run(options, &env.screen),
+        CliCommand::Docs(options) => offline::docs::run(options, &env.screen),
+        CliCommand::Plan(options) => commands::plan::run(options, env),
+        CliCommand::Apply(options) => commands::apply::run(options, env),
+        CliCommand::Destroy(options) => commands::destroy::run(options, env),
+        CliCommand::Adopt(options) => commands::ownership::adopt(options, env),
+        CliCommand::Import(options) => commands::import::run(options, env),
+        CliCommand::Eject(options) => commands::eject::run(options, env),
+        CliCommand::Forget(options) => commands::ownership::forget(options, env),
+        CliCommand::Show(options) => offline::show::run(options, env),
+        CliCommand::Restart(options) => commands::restart::run(options, env),
+        CliCommand::Stop(options) => commands::maintenance::stop(options, env),
+        CliCommand::Start(options) => commands::maintenance::start(options, env),
+        CliCommand::Vacate(options) => commands::maintenance::vacate(options, env),
+        CliCommand::Backup(options) => commands::backup::backup(options, env),
+        CliCommand::Backups(options) => commands::backup::list(options, env),
+        CliCommand::Drill(options) => commands::backup::drill(options, env),
+        CliCommand::Restore(options) => commands::restore::run(options, env),
+        CliCommand::Repair(options) => commands::repair::run(options, env),
+        CliCommand::Replace(options) => commands::replace::run(options, env),
+        CliCommand::History(options) => commands::unattended::history::run(options, env),
+        CliCommand::Pause(options) => commands::unattended::pause::pause(options, env),
+        CliCommand::Resume(options) => commands::unattended::pause::resume(options, env),
+        CliCommand::Unattended(options) => commands::unattended::run(options, env),
+        CliCommand::Rehearse(options) => commands::rehearse::run(options, env),
+        CliCommand::Status(options) => commands::status::run(options, env),
+        CliCommand::Connect(options) => commands::connect::run(options, env),
+        CliCommand::Unlock(options) => commands::unlock::run(options, env),
+        CliCommand::Load(options) => commands::load::run(options, env),
+        CliCommand::Sandbox(options) => commands::sandbox::run(options, env),
+        CliCommand::Images(options) => offline::images::run(options, env),
+        CliCommand::Rbac(options) => offline::rbac::run(options, env),
+        CliCommand::Alerts(options) => offline::monitoring::alerts(options, env),
+        CliCommand::Dashboard(options) => offline::monitoring::dashboard(options, env),
+        CliCommand::Graph(options) => commands::graph::run(options, env),
+        CliCommand::Version(options) => offline::version::run(options, &env.screen),
         CliCommand::Completions(options) => {
-            offline::completions::run(options, Arguments::command(), screen)
+            offline::completions::run(options, Arguments::command(), &env.screen)
         }
     }
 }

@@ -8,15 +8,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
 
+use super::command_env::CommandEnv;
 use super::exit::{CommandError, Exit};
 use super::input::confirm;
-use super::input::source::{self, StackSource};
-use super::options::{RunOptions, TargetOptions};
+use super::input::source::StackSource;
+use super::options::RunOptions;
 use super::output::delay::report_delays;
 use super::output::plan_output;
 use super::output::progress::ProgressDisplay;
 use super::output::screen::Screen;
-use super::{holder, planning, worlds};
+use super::worlds::AccessMode;
+use super::{holder, planning};
 use crate::apply::ApplyOutcome;
 use crate::plan::{Plan, PlanPurpose};
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileOperation, Reconciler, RunLimits};
@@ -29,12 +31,19 @@ pub(super) struct Terminal<'a> {
     /// True if a printed plan shows every field of new objects.
     pub(super) full: bool,
     pub(super) limits: &'a RunLimits,
-    pub(super) screen: &'a Screen,
+    pub(super) env: &'a CommandEnv,
+}
+
+/// The result of a command that applies a stack.
+pub(super) struct Reconciled {
+    /// The last plan, because an apply may plan again.
+    pub(super) plan: Plan,
+    pub(super) exit: Exit,
 }
 
 impl<'a> Terminal<'a> {
-    pub(super) fn new(options: &'a RunOptions, screen: &'a Screen) -> Self {
-        Self { options, full: false, limits: RunLimits::NONE, screen }
+    pub(super) fn new(options: &'a RunOptions, env: &'a CommandEnv) -> Self {
+        Self { options, full: false, limits: RunLimits::NONE, env }
     }
 
     /// Fails if `--json` is used without `--auto-approve`, because a program cannot answer a confirmation prompt.
@@ -48,27 +57,31 @@ impl<'a> Terminal<'a> {
         Ok(())
     }
 
+    /// Reads a stack file, after checking that its plan can be approved.
+    pub(super) fn read_stack(self, file: &Path) -> Result<StackSource, CommandError> {
+        self.require_approval_for_json()?;
+        self.env.read_stack(file)
+    }
+
     pub(super) fn reconcile_file(
         self,
         file: &Path,
-        target: &TargetOptions,
         purpose: PlanPurpose,
         consents: &[String],
         operation: ReconcileOperation<'_>,
     ) -> Result<Exit, CommandError> {
-        self.require_approval_for_json()?;
-        let source = source::stack(file, target)?;
-        Ok(self.reconcile(&source, purpose, consents, operation)?.1)
+        let source = self.read_stack(file)?;
+        Ok(self.reconcile(&source, purpose, consents, operation)?.exit)
     }
 
-    /// Plans a stack, and applies the plan after approval. Returns the exit code and the last plan, as an apply may plan again.
+    /// Plans a stack, and applies the plan after approval.
     pub(super) fn reconcile(
         self,
         source: &StackSource,
         purpose: PlanPurpose,
         consents: &[String],
         operation: ReconcileOperation<'_>,
-    ) -> Result<(Plan, Exit), CommandError> {
+    ) -> Result<Reconciled, CommandError> {
         self.reconcile_then(source, purpose, consents, operation, async |_, _| ())
     }
 
@@ -80,8 +93,8 @@ impl<'a> Terminal<'a> {
         consents: &[String],
         operation: ReconcileOperation<'_>,
         then: impl AsyncFnOnce(&dyn World, &Plan),
-    ) -> Result<(Plan, Exit), CommandError> {
-        let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, self.screen)?;
+    ) -> Result<Reconciled, CommandError> {
+        let world = self.env.open(&source.stack, AccessMode::Write)?;
         let request = planning::request(source, purpose, consents, operation);
         let result = self.drive(&world, async |reconciler| {
             let result = reconciler.run(&request).await;
@@ -91,7 +104,7 @@ impl<'a> Terminal<'a> {
             result
         })?;
         let (plan, end) = result.map_err(|error| planning::failure(source, error))?;
-        Ok((plan, end.into()))
+        Ok(Reconciled { plan, exit: end.into() })
     }
 
     /// Runs `work` with a reconciler that prints and prompts on the terminal. Fails if the user does not confirm a plan.
@@ -125,32 +138,29 @@ impl<'a> Terminal<'a> {
             return Ok(());
         }
         let (prompt, word) = confirmation_prompt(plan);
-        confirm::prompt(&prompt, word, "--auto-approve", self.screen)
+        confirm::prompt(&prompt, word, "--auto-approve", &self.env.screen)
     }
 
     pub(super) fn print_plan(self, plan: &Plan) {
         if self.options.json {
-            self.screen.json_line(&render::json::version());
-            self.screen.json_line(&render::json::planned(plan));
+            self.env.screen.json_line(&render::json::version());
+            self.env.screen.json_line(&render::json::planned(plan));
             if plan.is_empty() && !plan.conclusions.is_empty() {
-                self.screen.json_line(&render::json::conclusions(plan));
+                self.env.screen.json_line(&render::json::conclusions(plan));
             }
         } else {
-            plan_output::print_text(plan, self.full, self.screen);
+            plan_output::print_text(plan, self.full, &self.env.screen);
         }
     }
 
     fn print_not_started(self, plan: &Plan) {
-        self.screen.json_line(&render::json::outcome_message(
-            plan,
-            &ApplyOutcome::default(),
-            false,
-            plan.steps.len(),
-        ));
+        let message =
+            render::json::outcome_message(plan, &ApplyOutcome::default(), false, plan.steps.len());
+        self.env.screen.json_line(&message);
     }
 
     fn print_outcome(self, plan: &Plan, outcome: &ApplyOutcome, complete: bool) {
-        let screen = self.screen;
+        let screen = &self.env.screen;
         for result in render::backups::results(outcome) {
             if self.options.json {
                 screen.json_line(&render::json::backup_result(result))
@@ -183,7 +193,7 @@ struct EventPrinter<'a> {
 
 impl EventPrinter<'_> {
     fn print(&self, event: ReconcileEvent<'_>) {
-        let (screen, json) = (self.terminal.screen, self.terminal.options.json);
+        let (screen, json) = (&self.terminal.env.screen, self.terminal.options.json);
         let mut progress = self.progress.borrow_mut();
         match event {
             ReconcileEvent::Planned(plan) => self.terminal.print_plan(plan),

@@ -8,7 +8,6 @@ use crate::live::{LiveOptions, LiveWorld, Trace};
 use crate::plan::Connection;
 use crate::sandbox::{Prerequisites, Sandbox};
 use crate::stack::Stack;
-use crate::survey::connection;
 use crate::wording::with_causes;
 use crate::world::World;
 
@@ -44,14 +43,6 @@ pub(super) fn has_sandbox() -> bool {
     Path::new(SANDBOX_DIR).join("sandbox.json").exists()
 }
 
-pub(super) fn for_stack(
-    stack: &Stack,
-    access: AccessMode,
-    screen: &Screen,
-) -> Result<AnyWorld, CommandError> {
-    open(&connection(stack), Some(stack), access, screen)
-}
-
 /// Opens the real or simulated cluster that `connection` selects. A simulated cluster receives what the stack requires:
 /// StorageClasses, and Nodes with the right names and labels.
 pub(super) fn open(
@@ -72,7 +63,8 @@ pub(super) fn open(
             let added_prerequisites = stack
                 .is_some_and(|stack| sandbox.add_prerequisites(&Prerequisites::for_stack(stack)));
             if added_prerequisites && access == AccessMode::SavePlan {
-                drop(open(connection, stack, AccessMode::Write, screen)?);
+                // Only a sandbox with write access stores the prerequisites.
+                open(connection, stack, AccessMode::Write, screen)?;
                 return open(connection, stack, AccessMode::ReadOnly, screen);
             }
             Ok(AnyWorld::Sandbox(Box::new(sandbox)))

@@ -6,14 +6,13 @@ use std::str::FromStr;
 use clap::Args;
 
 use crate::apply::ApplyOutcome;
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source::{self, StackOrPlan, StackSource};
 use crate::cli::input::stale_sources;
-use crate::cli::options::{
-    ConsentOptions, LockOptions, RunOptions, SelectionOptions, TargetOptions,
-};
-use crate::cli::output::screen::Screen;
-use crate::cli::terminal::Terminal;
+use crate::cli::options::{ConsentOptions, LockOptions, RunOptions, SelectionOptions};
+use crate::cli::terminal::{Reconciled, Terminal};
+use crate::cli::worlds::AccessMode;
 use crate::cli::{planning, worlds};
 use crate::plan::policy::{Policy, StepKind};
 use crate::plan::{Plan, PlanPurpose};
@@ -90,6 +89,24 @@ pub(crate) enum WindowChoice {
     Given(MaintenanceWindow),
 }
 
+impl WindowChoice {
+    /// Returns the window. `source` is `None` for a saved plan.
+    fn resolve(&self, source: Option<&StackSource>) -> Result<MaintenanceWindow, CommandError> {
+        let help = "give the window itself, such as --window \"sat 02:00-06:00 Asia/Shanghai\"";
+        match (self, source) {
+            (Self::Given(window), _) => Ok(window.clone()),
+            (Self::FromStack, Some(source)) => {
+                let window = source.stack.unattended.as_ref().and_then(|runs| runs.window.clone());
+                let message = "`--window stack` requires `unattended.window` in the stack";
+                window.ok_or_else(|| CommandError::new(message, help))
+            }
+            (Self::FromStack, None) => {
+                Err(CommandError::new("`--window stack` does not work with a saved plan", help))
+            }
+        }
+    }
+}
+
 impl FromStr for WindowChoice {
     type Err = <MaintenanceWindow as FromStr>::Err;
 
@@ -99,19 +116,15 @@ impl FromStr for WindowChoice {
 }
 
 /// Applies a stack file or a saved plan.
-pub(crate) fn run(
-    options: &ApplyOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &ApplyOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let ApplyOptions { auto_approve, full, json, lock, .. } = *options;
-    let input = source::read_stack_or_plan(&options.file, target)?;
-    let limits = &limits(options, &input, screen)?;
+    let input = source::read_stack_or_plan(&options.file, &env.target)?;
+    let limits = &limits(options, &input, env)?;
     let run = RunOptions { auto_approve: auto_approve || limits.policy.is_some(), json, lock };
-    let terminal = Terminal { options: &run, full, limits, screen };
+    let terminal = Terminal { options: &run, full, limits, env };
     match input {
         StackOrPlan::Stack(source) => apply_stack(options, &source, terminal),
-        StackOrPlan::Plan(plan) => apply_saved_plan(options, target, &plan, terminal),
+        StackOrPlan::Plan(plan) => apply_saved_plan(options, &plan, terminal),
     }
 }
 
@@ -119,37 +132,24 @@ pub(crate) fn run(
 fn limits(
     options: &ApplyOptions,
     input: &StackOrPlan,
-    screen: &Screen,
+    env: &CommandEnv,
 ) -> Result<RunLimits, CommandError> {
     let source = if let StackOrPlan::Stack(source) = input { Some(&**source) } else { None };
-    let window = options.window.clone().map(|choice| match choice {
-        WindowChoice::Given(window) => Ok(window),
-        WindowChoice::FromStack => source
-            .and_then(|source| source.stack.unattended.as_ref()?.window.clone())
-            .ok_or_else(|| {
-                CommandError::new(
-                    match source {
-                        Some(_) => "`--window stack` requires `unattended.window` in the stack",
-                        None => "`--window stack` does not work with a saved plan",
-                    },
-                    "give the window itself, such as --window \"sat 02:00-06:00 Asia/Shanghai\"",
-                )
-            }),
-    });
     let mut policy =
         Policy { allow: options.allow.iter().copied().collect(), unfinished: Vec::new() };
     if let Some(StackSource { stack, digest, .. }) =
         source.filter(|_| policy.allow.contains(&StepKind::Repair(Repair::FinishApproved)))
     {
-        let world = worlds::for_stack(stack, worlds::AccessMode::ReadOnly, screen)?;
+        let world = env.open(stack, AccessMode::ReadOnly)?;
         let records =
             StackRecords { world: &world, namespace: &stack.namespace, stack: &stack.name };
         let read =
             planning::runtime()?.block_on(journal::unfinished_plans(records, (stack, digest)));
         policy.unfinished = read.map_err(CommandError::without_help)?;
     }
+    let window = options.window.as_ref().map(|choice| choice.resolve(source)).transpose()?;
     let policy = Some(policy).filter(|policy| !policy.allow.is_empty());
-    Ok(RunLimits { policy, window: window.transpose()?, ..RunLimits::default() })
+    Ok(RunLimits { policy, window, ..RunLimits::default() })
 }
 
 fn apply_stack(
@@ -165,11 +165,12 @@ fn apply_stack(
             let stack = source.stack.with_original_names(&plan.names);
             // The apply has succeeded, so a failed read only omits the assigned ports.
             let observed = world.observe(&render::clients::scope(&stack)).await.unwrap_or_default();
-            terminal.screen.print(&render::clients::summary(&stack, &observed, &source.invocation));
+            let summary = render::clients::summary(&stack, &observed, &source.invocation);
+            terminal.env.screen.print(&summary);
         }
     };
     let consents = &options.consent.addresses;
-    let (plan, exit) =
+    let Reconciled { plan, exit } =
         terminal.reconcile_then(source, purpose, consents, operation, print_summary)?;
     Ok(if exit == Exit::Success && plan.steps.is_empty() { idle_exit_code(&plan) } else { exit })
 }
@@ -181,11 +182,10 @@ fn idle_exit_code(plan: &Plan) -> Exit {
 
 fn apply_saved_plan(
     options: &ApplyOptions,
-    target: &TargetOptions,
     plan: &Plan,
     terminal: Terminal<'_>,
 ) -> Result<Exit, CommandError> {
-    let screen = terminal.screen;
+    let CommandEnv { target, screen } = terminal.env;
     if target.sandbox || target.context.is_some() || target.namespace.is_some() {
         return Err(CommandError::new(
             "cannot change the target of a saved plan",
@@ -232,7 +232,7 @@ fn apply_saved_plan(
     {
         *kubeconfig = Some(file.display().to_string());
     }
-    let world = worlds::open(&connection, None, worlds::AccessMode::Write, screen)?;
+    let world = worlds::open(&connection, None, AccessMode::Write, screen)?;
     if world.target() != plan.basis.target {
         let (planned, current) = (&plan.basis.target, world.target());
         let error = CommandError::new(

@@ -7,17 +7,18 @@ use clap::Args;
 use serde_json::{Map, Value, json};
 
 use crate::backup::cache;
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{ConsentOptions, LockOptions, RunOptions, StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::options::{ConsentOptions, LockOptions, RunOptions, StackArgument};
+use crate::cli::planning;
 use crate::cli::terminal::Terminal;
 use crate::cli::value_parsers::backup_id;
-use crate::cli::{planning, worlds};
+use crate::cli::worlds::AccessMode;
 use crate::plan::PlanPurpose;
 use crate::plan::selection::Selection;
 use crate::reconcile::drill::{DrillError, DrillRequest};
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileOperation, Reconciler};
+use crate::render::json::FORMAT_VERSION;
 use crate::stack::nearest::nearest;
 use crate::stack::{BackupRequest, BackupSpec, Stack};
 use crate::survey::{self, StackSurvey};
@@ -121,14 +122,9 @@ fn names(backups: &[&BackupSpec]) -> Vec<String> {
     backups.iter().map(|backup| backup.name.clone()).collect()
 }
 
-pub(crate) fn backup(
-    options: &BackupOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let terminal = Terminal::new(&options.run, screen);
-    terminal.require_approval_for_json()?;
-    let source = source::stack(&options.stack.stack, target)?;
+pub(crate) fn backup(options: &BackupOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let terminal = Terminal::new(&options.run, env);
+    let source = terminal.read_stack(&options.stack.stack)?;
     let names = names(&select(&source.stack, options.name.as_deref())?);
     let command = if options.name.is_some() {
         format!("backup STACK {}", names.concat())
@@ -136,17 +132,13 @@ pub(crate) fn backup(
         "backup STACK".to_owned()
     };
     let operation = ReconcileOperation::Backup(&BackupRequest::Create(names), &command);
-    Ok(terminal.reconcile(&source, PlanPurpose::Apply, &[], operation)?.1)
+    Ok(terminal.reconcile(&source, PlanPurpose::Apply, &[], operation)?.exit)
 }
 
-pub(crate) fn list(
-    options: &ListOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let source = source::stack(&options.stack.stack, target)?;
+pub(crate) fn list(options: &ListOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let source = env.read_stack(&options.stack.stack)?;
     let names = names(&select(&source.stack, options.name.as_deref())?);
-    let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?;
+    let world = env.open(&source.stack, AccessMode::Write)?;
     let (request, causes) = (BackupRequest::List(names.clone()), RefCell::new(Vec::new()));
     let request = planning::request(
         &source,
@@ -161,12 +153,9 @@ pub(crate) fn list(
         lock: LockOptions { timeout: Duration::ZERO },
     };
     let StackSurvey { stack, observed, .. } =
-        Terminal::new(&run, screen).drive(&world, async |reconciler| {
-            let end = Reconciler { on_event: &on_event, ..reconciler }
-                .run(&request)
-                .await
-                .map_err(|error| planning::failure(&source, error))?
-                .1;
+        Terminal::new(&run, env).drive(&world, async |reconciler| {
+            let result = Reconciler { on_event: &on_event, ..reconciler }.run(&request).await;
+            let (_, end) = result.map_err(|error| planning::failure(&source, error))?;
             match end {
                 ReconcileEnd::Complete => Ok(survey::observe(&world, &source.stack, |_| ()).await?),
                 _ => Err(CommandError::without_help(format!(
@@ -178,35 +167,23 @@ pub(crate) fn list(
     let selected = stack.backups.values().filter(|backup| names.contains(&backup.name));
     if options.json {
         let entry = |backup: &BackupSpec| {
-            (
-                backup.name.clone(),
-                cache::read(&stack, &observed, backup)
-                    .iter()
-                    .map(render::backups::summary_json)
-                    .collect(),
-            )
+            let summaries = cache::read(&stack, &observed, backup);
+            (backup.name.clone(), summaries.iter().map(render::backups::summary_json).collect())
         };
-        screen.json_pretty(&json!({ "format_version": render::json::FORMAT_VERSION, "backups": selected.map(entry).collect::<Map<String, Value>>() }));
+        let backups: Map<String, Value> = selected.map(entry).collect();
+        env.screen.json_pretty(&json!({ "format_version": FORMAT_VERSION, "backups": backups }));
     } else {
-        screen.print(
-            &selected
-                .map(|backup| render::backups::table(&stack, &observed, backup))
-                .collect::<Vec<_>>()
-                .join("\n"),
-        );
+        let tables = selected.map(|backup| render::backups::table(&stack, &observed, backup));
+        env.screen.print(&tables.collect::<Vec<_>>().join("\n"));
     }
     Ok(Exit::Success)
 }
 
-pub(crate) fn drill(
-    options: &DrillOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn drill(options: &DrillOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let screen = &env.screen;
     let (shared, json) = (&options.shared, options.shared.run.json);
-    let terminal = Terminal::new(&shared.run, screen);
-    terminal.require_approval_for_json()?;
-    let source = source::stack(&shared.stack.stack, target)?;
+    let terminal = Terminal::new(&shared.run, env);
+    let source = terminal.read_stack(&shared.stack.stack)?;
     let backups = select(&source.stack, shared.name.as_deref())?;
     let id = options.at.clone().filter(|id| id != "latest");
     if id.is_some() && backups.len() > 1 {
@@ -215,10 +192,8 @@ pub(crate) fn drill(
             "add the NAME of a `[backup.NAME]` after the stack file",
         ));
     }
-    let (world, all) = (
-        worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?,
-        Selection::default(),
-    );
+    let world = env.open(&source.stack, AccessMode::Write)?;
+    let all = Selection::default();
     let original = planning::request(
         &source,
         PlanPurpose::Apply,

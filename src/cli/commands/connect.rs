@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use clap::{Args, ValueHint, value_parser};
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{StackArgument, TargetOptions};
+use crate::cli::options::StackArgument;
 use crate::cli::output::client_files;
 use crate::cli::output::screen::Screen;
-use crate::cli::worlds::{self, AnyWorld};
+use crate::cli::worlds::{AccessMode, AnyWorld};
 use crate::cli::{planning, select_cluster};
 use crate::desired::{certificates, labels, members};
 use crate::k8s::object::Kind;
@@ -72,12 +72,9 @@ struct ForwardedPort {
 }
 
 /// Forwards local ports to a cluster until Ctrl-C.
-pub(crate) fn run(
-    options: &ConnectOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let source = source::stack(&options.stack.stack, target)?;
+pub(crate) fn run(options: &ConnectOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let screen = &env.screen;
+    let source = env.read_stack(&options.stack.stack)?;
     let stack = &source.stack;
     let (requested_name, usage_hint) = (options.cluster.as_deref(), "after the stack file");
     let cluster = select_cluster::cluster(stack, requested_name, usage_hint)?;
@@ -88,7 +85,7 @@ pub(crate) fn run(
             "remove --certs",
         ));
     }
-    let world = worlds::for_stack(stack, worlds::AccessMode::ReadOnly, screen)?;
+    let world = env.open(stack, AccessMode::ReadOnly)?;
     let AnyWorld::Live(live) = &world else {
         return Err(CommandError::new(
             "cannot connect to a sandbox database: it is simulated and does not listen on a port",

@@ -2,11 +2,11 @@
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::options::{
-    ConsentOptions, LockOptions, RunOptions, SelectionOptions, StackArgument, TargetOptions,
+    ConsentOptions, LockOptions, RunOptions, SelectionOptions, StackArgument,
 };
-use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
 use crate::plan::PlanPurpose;
 use crate::reconcile::ReconcileOperation;
@@ -48,17 +48,12 @@ pub(crate) struct DestroyOptions {
 }
 
 /// Destroys a stack after the user confirms by typing its name.
-pub(crate) fn run(
-    options: &DestroyOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &DestroyOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let DestroyOptions { auto_approve, json, lock, .. } = *options;
     let (file, consents) = (&options.stack.stack, &options.consent.addresses);
     let operation = ReconcileOperation::Converge(&options.selection.to_selection());
-    Terminal::new(&RunOptions { auto_approve, json, lock }, screen).reconcile_file(
+    Terminal::new(&RunOptions { auto_approve, json, lock }, env).reconcile_file(
         file,
-        target,
         PlanPurpose::Destroy,
         consents,
         operation,

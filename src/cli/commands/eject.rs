@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{RunOptions, StackArgument, TargetOptions};
+use crate::cli::options::{RunOptions, StackArgument};
 use crate::cli::output::atomic_file;
-use crate::cli::output::screen::Screen;
+use crate::cli::planning;
 use crate::cli::terminal::Terminal;
-use crate::cli::{planning, worlds};
+use crate::cli::worlds::AccessMode;
 use crate::plan::invocation::quoted;
 use crate::plan::{Plan, PlanPurpose};
 use crate::reconcile::{ReconcileOperation, Reconciler};
@@ -50,19 +50,14 @@ const ADVICE: &str = "\
 # Before you lower `replicas`, remove the member from the database. Otherwise its data is lost.
 ";
 
-pub(crate) fn run(
-    options: &EjectOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let terminal = Terminal::new(&options.run, screen);
-    terminal.require_approval_for_json()?;
-    let source = source::stack(&options.stack.stack, target)?;
+pub(crate) fn run(options: &EjectOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let terminal = Terminal::new(&options.run, env);
+    let source = terminal.read_stack(&options.stack.stack)?;
     let (name, namespace) = (&source.stack.name, &source.stack.namespace);
     let path = options.out.clone().unwrap_or_else(|| format!("{name}.yaml").into());
     let header = format!("# Ejected from the tsinfra stack `{name}` in namespace `{namespace}`.\n");
     let file = destination(&path, &header)?;
-    let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?;
+    let world = env.open(&source.stack, AccessMode::Write)?;
     let command =
         options.out.as_ref().map(|out| format!(" --out {}", quoted(&out.to_string_lossy())));
     let command = format!("eject STACK{}", command.unwrap_or_default());
@@ -75,7 +70,7 @@ pub(crate) fn run(
             let yaml = serde_saphyr::to_string_multiple(&manifests)?;
             atomic_file::replace(&file, format!("{header}{ADVICE}{yaml}").as_bytes(), None)?;
             let written = count(manifests.len(), "manifest");
-            screen.note(&format!("Wrote {written} to {}.", path.display()));
+            env.screen.note(&format!("Wrote {written} to {}.", path.display()));
             Ok(())
         };
         let write_error = Cell::new(None);

@@ -4,12 +4,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source;
 use crate::cli::input::source::StackOrPlan;
-use crate::cli::options::{SelectionOptions, TargetOptions};
-use crate::cli::output::screen::Screen;
-use crate::cli::{planning, worlds};
+use crate::cli::options::SelectionOptions;
+use crate::cli::planning;
+use crate::cli::worlds::AccessMode;
 use crate::plan::PlanPurpose;
 use crate::render;
 
@@ -35,12 +36,8 @@ pub(crate) struct GraphOptions {
 }
 
 /// Prints the steps of a plan in DOT.
-pub(crate) fn run(
-    options: &GraphOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let plan = match source::read_stack_or_plan(&options.file, target)? {
+pub(crate) fn run(options: &GraphOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let plan = match source::read_stack_or_plan(&options.file, &env.target)? {
         StackOrPlan::Plan(_) if !options.selection.to_selection().is_all() => {
             return Err(CommandError::new(
                 "cannot use --target or --exclude with a saved plan",
@@ -51,7 +48,7 @@ pub(crate) fn run(
         StackOrPlan::Stack(source) => {
             let stack = &source.stack;
             let purpose = if options.destroy { PlanPurpose::Destroy } else { PlanPurpose::Apply };
-            let world = worlds::for_stack(stack, worlds::AccessMode::ReadOnly, screen)?;
+            let world = env.open(stack, AccessMode::ReadOnly)?;
             planning::runtime()?.block_on(planning::plan(
                 &world,
                 &source,
@@ -61,6 +58,6 @@ pub(crate) fn run(
             ))?
         }
     };
-    screen.print(&render::graph::dot(&plan));
+    env.screen.print(&render::graph::dot(&plan));
     Ok(Exit::Success)
 }

@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::offline::init;
-use crate::cli::options::TargetOptions;
-use crate::cli::output::screen::Screen;
 use crate::cli::planning;
 use crate::cli::worlds::{self, AccessMode};
 use crate::import::{self, ImportError, ImportRequest};
@@ -49,11 +48,8 @@ pub(crate) struct ImportOptions {
     name: Option<String>,
 }
 
-pub(crate) fn run(
-    options: &ImportOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &ImportOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let CommandEnv { target, screen } = env;
     init::refuse_existing(&options.file)?;
     let name = init::stack_name(options.name.as_deref(), &options.file)?;
     let missing = || {

@@ -5,11 +5,10 @@ use std::time::Duration;
 use clap::{Args, value_parser};
 use db_engine::drivers::driver;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
-use crate::cli::worlds::{self, AnyWorld};
+use crate::cli::options::StackArgument;
+use crate::cli::worlds::{AccessMode, AnyWorld};
 use crate::cli::{planning, select_cluster};
 use crate::sandbox::{Load, LoadError};
 use crate::stack::quantity::Quantity;
@@ -55,13 +54,9 @@ pub(crate) struct LoadOptions {
 const LOAD_DURATION: Duration = Duration::from_secs(10);
 
 /// Loads data into one of the stack's databases in the sandbox.
-pub(crate) fn run(
-    options: &LoadOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let source = source::stack(&options.stack.stack, target)?;
-    let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?;
+pub(crate) fn run(options: &LoadOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let source = env.read_stack(&options.stack.stack)?;
+    let world = env.open(&source.stack, AccessMode::Write)?;
     let AnyWorld::Sandbox(sandbox) = &world else {
         return Err(CommandError::new(
             "`tsinfra load` only works in the sandbox",
@@ -105,6 +100,7 @@ pub(crate) fn run(
         let weeks = usize::try_from(options.partitions).unwrap_or(usize::MAX);
         format!(", spanning {}", count(weeks, week))
     });
-    screen.line(&format!("Loaded {groups} into {address}: {} per replica{weeks}.", options.size));
+    let size = options.size;
+    env.screen.line(&format!("Loaded {groups} into {address}: {size} per replica{weeks}."));
     Ok(Exit::Success)
 }

@@ -4,11 +4,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{ConsentOptions, RunOptions, StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
-use crate::cli::terminal::Terminal;
+use crate::cli::options::{ConsentOptions, RunOptions, StackArgument};
+use crate::cli::terminal::{Reconciled, Terminal};
 use crate::plan::PlanPurpose;
 use crate::reconcile::ReconcileOperation;
 
@@ -86,40 +85,23 @@ pub(crate) struct StopOptions {
     consent: ConsentOptions,
 }
 
-pub(crate) fn stop(
-    options: &StopOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn stop(options: &StopOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let StartOptions { stack, address, run } = &options.shared;
     let operation = ReconcileOperation::Stop(address.as_deref());
-    reconcile(
-        Terminal::new(run, screen),
-        (&stack.stack, target),
-        &options.consent.addresses,
-        operation,
-    )
+    reconcile(Terminal::new(run, env), &stack.stack, &options.consent.addresses, operation)
 }
 
-pub(crate) fn start(
-    options: &StartOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn start(options: &StartOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let StartOptions { stack, address, run } = options;
     let operation = ReconcileOperation::Start(address.as_deref());
-    reconcile(Terminal::new(run, screen), (&stack.stack, target), &[], operation)
+    reconcile(Terminal::new(run, env), &stack.stack, &[], operation)
 }
 
-pub(crate) fn vacate(
-    options: &VacateOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let VacateOptions { stack, node, consent, run } = options;
+pub(crate) fn vacate(options: &VacateOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let VacateOptions { node, consent, run, .. } = options;
     reconcile(
-        Terminal::new(run, screen),
-        (stack, target),
+        Terminal::new(run, env),
+        &options.stack,
         &consent.addresses,
         ReconcileOperation::Vacate(node),
     )
@@ -128,12 +110,12 @@ pub(crate) fn vacate(
 /// Shows each plan of an operation and applies it after approval. Members that stay down make the command fail.
 fn reconcile(
     terminal: Terminal<'_>,
-    (file, target): (&Path, &TargetOptions),
+    file: &Path,
     consents: &[String],
     operation: ReconcileOperation<'_>,
 ) -> Result<Exit, CommandError> {
-    terminal.require_approval_for_json()?;
-    let source = source::stack(file, target)?;
-    let (plan, exit) = terminal.reconcile(&source, PlanPurpose::Apply, consents, operation)?;
+    let source = terminal.read_stack(file)?;
+    let Reconciled { plan, exit } =
+        terminal.reconcile(&source, PlanPurpose::Apply, consents, operation)?;
     Ok(if exit == Exit::Success && !plan.missing.is_empty() { Exit::TimedOut } else { exit })
 }

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::options::{RunOptions, StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::options::{RunOptions, StackArgument};
 use crate::cli::terminal::Terminal;
 use crate::plan::PlanPurpose;
 use crate::plan::selection::{Address, Selection};
@@ -66,23 +66,15 @@ pub(crate) struct ForgetOptions {
 }
 
 /// Starts managing existing objects that the stack declares.
-pub(crate) fn adopt(
-    options: &AdoptOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn adopt(options: &AdoptOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let AdoptOptions { stack, addresses, run } = options;
-    relabel(&stack.stack, PlanPurpose::Adopt, addresses, run, target, screen)
+    relabel(&stack.stack, PlanPurpose::Adopt, addresses, run, env)
 }
 
 /// Stops managing objects that the stack no longer declares.
-pub(crate) fn forget(
-    options: &ForgetOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn forget(options: &ForgetOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let ForgetOptions { stack, addresses, run } = options;
-    relabel(stack, PlanPurpose::Forget, addresses, run, target, screen)
+    relabel(stack, PlanPurpose::Forget, addresses, run, env)
 }
 
 fn relabel(
@@ -90,10 +82,9 @@ fn relabel(
     purpose: PlanPurpose,
     addresses: &[Address],
     options: &RunOptions,
-    target: &TargetOptions,
-    screen: &Screen,
+    env: &CommandEnv,
 ) -> Result<Exit, CommandError> {
     let selection = Selection { targets: addresses.to_vec(), ..Selection::default() };
     let operation = ReconcileOperation::Converge(&selection);
-    Terminal::new(options, screen).reconcile_file(file, target, purpose, &[], operation)
+    Terminal::new(options, env).reconcile_file(file, purpose, &[], operation)
 }

@@ -4,12 +4,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::{saved, source};
-use crate::cli::options::{ConsentOptions, SelectionOptions, StackArgument, TargetOptions};
+use crate::cli::input::saved;
+use crate::cli::options::{ConsentOptions, SelectionOptions, StackArgument};
 use crate::cli::output::plan_output::OutputFormats;
-use crate::cli::output::screen::Screen;
-use crate::cli::{planning, worlds};
+use crate::cli::planning;
+use crate::cli::worlds::AccessMode;
 use crate::permissions::missing;
 use crate::plan::invocation::quoted;
 use crate::plan::{Plan, PlanPurpose};
@@ -78,25 +79,21 @@ pub(crate) struct PlanOptions {
 }
 
 /// Creates a plan, prints it, and saves it if `--out` is given.
-pub(crate) fn run(
-    options: &PlanOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &PlanOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let formats =
         OutputFormats { html: options.html.as_deref(), full: options.full, json: options.json };
     formats.check()?;
-    let source = source::stack(&options.stack.stack, target)?;
+    let source = env.read_stack(&options.stack.stack)?;
     let purpose = match (options.destroy, options.refresh_only) {
         (true, _) => PlanPurpose::Destroy,
         (_, true) => PlanPurpose::Refresh,
         _ => PlanPurpose::Apply,
     };
     let access = match options.out {
-        Some(_) => worlds::AccessMode::SavePlan,
-        None => worlds::AccessMode::ReadOnly,
+        Some(_) => AccessMode::SavePlan,
+        None => AccessMode::ReadOnly,
     };
-    let world = worlds::for_stack(&source.stack, access, screen)?;
+    let world = env.open(&source.stack, access)?;
     let consents = &options.consent.addresses;
     let selection = options.selection.to_selection();
     let plan = planning::runtime()?.block_on(async {
@@ -105,7 +102,7 @@ pub(crate) fn run(
         missing::add_note(&world, &mut plan).await;
         Ok::<Plan, CommandError>(plan)
     })?;
-    formats.emit(&plan, screen)?;
+    formats.emit(&plan, &env.screen)?;
     if let Some(path) = &options.out {
         saved::write(path, &plan)?;
         if !options.json && !formats.is_html_to_stdout() {
@@ -115,7 +112,7 @@ pub(crate) fn run(
             } else {
                 "It cannot be applied because it contains refusals.".to_owned()
             };
-            screen.line(&format!("\nSaved the plan to {path}. {next_step}"));
+            env.screen.line(&format!("\nSaved the plan to {path}. {next_step}"));
         }
     }
     Ok(exit_code(&plan, options.detailed_exitcode))

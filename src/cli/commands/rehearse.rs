@@ -2,14 +2,15 @@
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{ConsentOptions, StackArgument, TargetOptions};
+use crate::cli::options::{ConsentOptions, StackArgument};
 use crate::cli::output::delay::report_delays;
 use crate::cli::output::plan_output;
 use crate::cli::output::screen::Screen;
 use crate::cli::output::trial_progress::TrialProgress;
-use crate::cli::{planning, worlds};
+use crate::cli::planning;
+use crate::cli::worlds::AccessMode;
 use crate::plan::PlanPurpose;
 use crate::plan::selection::Selection;
 use crate::rehearsal::forecast::{self, RehearsalRequest};
@@ -52,15 +53,12 @@ pub(crate) struct RehearseOptions {
 }
 
 /// Runs the plan on a sandbox copy of the cluster, and prints the report.
-pub(crate) fn run(
-    options: &RehearseOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let source = source::stack(&options.stack.stack, target)?;
+pub(crate) fn run(options: &RehearseOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let screen = &env.screen;
+    let source = env.read_stack(&options.stack.stack)?;
     let stack = &source.stack;
     let purpose = if options.destroy { PlanPurpose::Destroy } else { PlanPurpose::Apply };
-    let world = worlds::for_stack(stack, worlds::AccessMode::ReadOnly, screen)?;
+    let world = env.open(stack, AccessMode::ReadOnly)?;
     let runtime = planning::runtime()?;
     let consents = &options.consent.addresses;
     let everything = Selection::default();
@@ -75,19 +73,18 @@ pub(crate) fn run(
     }
     let observe = report_delays(&world, forecast::observe(&world, stack), Screen::stderr_line);
     let observed = runtime.block_on(observe)?;
-    let is_quick = options.quick;
-    let play = RehearsalRequest {
+    let request = RehearsalRequest {
         stack,
         purpose,
         consents,
         plan: &plan,
-        is_quick,
+        is_quick: options.quick,
         is_exhaustive: options.exhaustive,
     };
     let progress = TrialProgress::new(screen);
     let report_progress = |done, total| progress.report(done, total);
     let forecast =
-        runtime.block_on(forecast::rehearse_with_progress(&observed, &play, &report_progress));
+        runtime.block_on(forecast::rehearse_with_progress(&observed, &request, &report_progress));
     progress.finish();
     let forecast = forecast.map_err(|mismatch| {
         CommandError::new(

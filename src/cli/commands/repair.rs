@@ -2,9 +2,9 @@
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::options::{RunOptions, StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::options::{RunOptions, StackArgument};
 use crate::cli::terminal::Terminal;
 use crate::plan::PlanPurpose;
 use crate::reconcile::ReconcileOperation;
@@ -37,18 +37,8 @@ pub(crate) struct RepairOptions {
 }
 
 /// Shows the plan of the repair, and applies it after approval.
-pub(crate) fn run(
-    options: &RepairOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &RepairOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let (file, operation) =
         (&options.stack.stack, ReconcileOperation::Repair(options.member.as_deref()));
-    Terminal::new(&options.run, screen).reconcile_file(
-        file,
-        target,
-        PlanPurpose::Apply,
-        &[],
-        operation,
-    )
+    Terminal::new(&options.run, env).reconcile_file(file, PlanPurpose::Apply, &[], operation)
 }

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::options::{ConsentOptions, RunOptions, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::options::{ConsentOptions, RunOptions};
 use crate::cli::terminal::Terminal;
 use crate::plan::PlanPurpose;
 use crate::reconcile::ReconcileOperation;
@@ -51,12 +51,8 @@ pub(crate) struct ReplaceOptions {
 }
 
 /// Shows the plan of the replacement, and applies it after approval.
-pub(crate) fn run(
-    options: &ReplaceOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &ReplaceOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let ReplaceOptions { stack, member, consent, run } = options;
     let (purpose, operation) = (PlanPurpose::Apply, ReconcileOperation::Replace(member));
-    Terminal::new(run, screen).reconcile_file(stack, target, purpose, &consent.addresses, operation)
+    Terminal::new(run, env).reconcile_file(stack, purpose, &consent.addresses, operation)
 }

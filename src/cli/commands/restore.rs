@@ -4,10 +4,9 @@ use clap::Args;
 
 use super::backup::select;
 use crate::backup::format_time;
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{ConsentOptions, RunOptions, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::options::{ConsentOptions, RunOptions};
 use crate::cli::select_cluster;
 use crate::cli::terminal::Terminal;
 use crate::cli::value_parsers::{backup_id, database_name, time};
@@ -62,12 +61,8 @@ pub(crate) struct RestoreOptions {
     pub(crate) consent: ConsentOptions,
 }
 
-pub(crate) fn run(
-    options: &RestoreOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let terminal = Terminal::new(&options.run, screen);
+pub(crate) fn run(options: &RestoreOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let terminal = Terminal::new(&options.run, env);
     terminal.require_approval_for_json()?;
     let RestoreOptions { from, to, .. } = *options;
     if from.zip(to).is_some_and(|(from, to)| from >= to) {
@@ -76,7 +71,7 @@ pub(crate) fn run(
             "set --to to a time after --from. The range excludes --to",
         ));
     }
-    let source = source::stack(&options.stack, target)?;
+    let source = env.read_stack(&options.stack)?;
     let cluster =
         select_cluster::cluster(&source.stack, Some(&options.cluster), "after the stack file")?
             .name
@@ -107,7 +102,7 @@ pub(crate) fn run(
         part,
     };
     let operation = ReconcileOperation::Backup(&request, &command);
-    Ok(terminal.reconcile(&source, PlanPurpose::Apply, &options.consent.addresses, operation)?.1)
+    Ok(terminal.reconcile(&source, PlanPurpose::Apply, &options.consent.addresses, operation)?.exit)
 }
 
 fn find_backup<'a>(

@@ -2,10 +2,9 @@
 
 use clap::{Args, Subcommand};
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::options::StackArgument;
 use crate::cli::planning;
 use crate::cli::worlds::{self, AccessMode, AnyWorld};
 use crate::k8s::object::ObjectKey;
@@ -50,7 +49,7 @@ run `tsinfra status STACK --sandbox`, and follow docs/node-failure.md or docs/tr
 #[derive(Debug, Args)]
 pub(crate) struct SandboxOptions {
     #[command(subcommand)]
-    event: SandboxCommand,
+    command: SandboxCommand,
 }
 
 /// The subcommands of `sandbox`.
@@ -89,11 +88,8 @@ enum SandboxCommand {
 }
 
 /// Changes the sandbox and prints the result.
-pub(crate) fn run(
-    options: &SandboxOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &SandboxOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let CommandEnv { target, screen } = env;
     if target.kubeconfig.is_some() || target.context.is_some() {
         return Err(CommandError::new(
             "`tsinfra sandbox` cannot be used on a real cluster",
@@ -108,13 +104,13 @@ pub(crate) fn run(
     }
     let world = worlds::open(&Connection::Sandbox, None, AccessMode::Write, screen)?;
     let AnyWorld::Sandbox(sandbox) = &world else { return Ok(Exit::Error) };
-    let victim =
+    let find =
         |name: &str| sandbox.snapshot().find_fault_target(name).map_err(CommandError::without_help);
-    let line = match &options.event {
+    let line = match &options.command {
         SandboxCommand::Fail { name } => {
-            let victim = victim(name)?;
-            sandbox.modify_cluster(|cluster| cluster.fail(&victim));
-            let effect = match victim {
+            let failing = find(name)?;
+            sandbox.modify_cluster(|cluster| cluster.fail(&failing));
+            let effect = match failing {
                 FaultTarget::Node(_) => "is NotReady, and its pods have stopped",
                 FaultTarget::Zone(_) => {
                     "is down: its nodes are NotReady, and their pods have stopped"
@@ -127,8 +123,8 @@ pub(crate) fn run(
             format!("{name} {effect}. To undo, run `tsinfra sandbox recover {name}`.")
         }
         SandboxCommand::Recover { name } => {
-            let victim = name.as_deref().map(victim).transpose()?;
-            match (sandbox.modify_cluster(|cluster| cluster.recover(victim.as_ref())), name) {
+            let failing = name.as_deref().map(find).transpose()?;
+            match (sandbox.modify_cluster(|cluster| cluster.recover(failing.as_ref())), name) {
                 (true, Some(name)) => format!("{name} has recovered."),
                 (true, None) => "All failures are cleared.".to_owned(),
                 (false, Some(name)) => format!("{name} has not failed."),
@@ -138,8 +134,8 @@ pub(crate) fn run(
             }
         }
         SandboxCommand::Cordon { node } | SandboxCommand::Uncordon { node } => {
-            let is_cordoned = matches!(options.event, SandboxCommand::Cordon { .. });
-            let FaultTarget::Node(name) = victim(node)? else {
+            let is_cordoned = matches!(options.command, SandboxCommand::Cordon { .. });
+            let FaultTarget::Node(name) = find(node)? else {
                 return Err(CommandError::without_help(format!("`{node}` is not a node")));
             };
             sandbox.modify_cluster(|cluster| cluster.set_cordon(&name, is_cordoned));
@@ -159,7 +155,7 @@ pub(crate) fn run(
             format!("{object} was deleted.")
         }
         SandboxCommand::Lock { stack } => {
-            let stack = source::stack(&stack.stack, target)?.stack;
+            let stack = env.read_stack(&stack.stack)?.stack;
             lock(sandbox, &stack.namespace, &stack.name)?;
             format!("Stack `{}` is now locked by a simulated apply that hangs.", stack.name)
         }

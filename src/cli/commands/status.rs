@@ -5,12 +5,13 @@ use clap::Args;
 use crate::advice::tolerance::deployment::Deployment;
 use crate::advice::tolerance::outage::AssumedOutage;
 use crate::advice::unattended::UnattendedStatus;
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{StackArgument, TargetOptions};
+use crate::cli::options::StackArgument;
 use crate::cli::output::delay::report_delays;
 use crate::cli::output::screen::Screen;
-use crate::cli::{planning, worlds};
+use crate::cli::planning;
+use crate::cli::worlds::AccessMode;
 use crate::desired::spread;
 use crate::k8s::object::Kind;
 use crate::lock::StackLock;
@@ -57,14 +58,11 @@ pub(crate) struct StatusOptions {
 }
 
 /// Prints each member's status in Kubernetes and in the database, and the next command to run.
-pub(crate) fn run(
-    options: &StatusOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let source = source::stack(&options.stack.stack, target)?;
+pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let screen = &env.screen;
+    let source = env.read_stack(&options.stack.stack)?;
     let stack = &source.stack;
-    let world = worlds::for_stack(stack, worlds::AccessMode::ReadOnly, screen)?;
+    let world = env.open(stack, AccessMode::ReadOnly)?;
     let extend_scope = |scope: &mut ReadScope| {
         scope.events_in = Some(stack.namespace.clone());
         scope.nodes = !scope.lists.iter().any(|list| list.kind == Kind::Node);
@@ -100,8 +98,8 @@ pub(crate) fn run(
     });
     let runs = runs.and_then(Result::ok);
     let next = next.or_else(|| runs.as_ref()?.next(stack, &source.invocation));
-    let crowded = spread::report::warnings(stack, desired, observed).into_iter();
-    let crowded: Vec<String> = crowded
+    let warnings = spread::report::warnings(stack, desired, observed).into_iter();
+    let warnings: Vec<String> = warnings
         .map(|warning| source.invocation.expand_commands(&warning.text))
         .chain(runs_error.clone())
         .collect();
@@ -116,7 +114,7 @@ pub(crate) fn run(
     if options.json {
         let mut document = render::status::json(stack, desired, observed);
         if let Some(notes) = document["notes"].as_array_mut() {
-            notes.extend(crowded.into_iter().map(Into::into));
+            notes.extend(warnings.into_iter().map(Into::into));
         }
         if let Some(runs) = &runs {
             document["unattended"] = render::status::unattended::json(runs, &source.invocation);
@@ -128,10 +126,10 @@ pub(crate) fn run(
         screen.json_pretty(&document);
     } else {
         screen.print(&render::status::text(stack, desired, observed));
-        screen.print(&render::status::notes(&crowded));
-        runs.iter().for_each(|runs| {
-            screen.print(&render::status::unattended::text(runs, &source.invocation))
-        });
+        screen.print(&render::status::notes(&warnings));
+        if let Some(runs) = &runs {
+            screen.print(&render::status::unattended::text(runs, &source.invocation));
+        }
         for (name, deployment) in &deployments {
             screen.print(&tolerance::outage_text(name, deployment, &outage));
         }

@@ -10,11 +10,12 @@ use identity::{StackChoice, StackIdentity};
 use serde_json::json;
 use webhook::Webhook;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::options::{LockOptions, RunOptions, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::holder;
+use crate::cli::options::{LockOptions, RunOptions};
 use crate::cli::terminal::Terminal;
-use crate::cli::{holder, worlds};
+use crate::cli::worlds::AccessMode;
 use crate::lock::UNATTENDED_HOLDER;
 use crate::plan::invocation::Invocation;
 use crate::reconcile::Reconciler;
@@ -45,18 +46,15 @@ pub(crate) struct UnattendedOptions {
     pub(crate) lock: LockOptions,
 }
 
-pub(crate) fn run(
-    options: &UnattendedOptions,
-    flags: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let identity = options.stack.read(flags)?;
-    let world = identity.open(worlds::AccessMode::Write, screen)?;
+pub(crate) fn run(options: &UnattendedOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let screen = &env.screen;
+    let identity = options.stack.read(env)?;
+    let world = identity.open(AccessMode::Write, screen)?;
     let StackIdentity { name: stack, namespace, target, invocation } = identity;
     let (holder, webhook) =
         (format!("{UNATTENDED_HOLDER}{}", holder::host()), Webhook::from_environment());
     let run = RunOptions { auto_approve: true, json: options.json, lock: options.lock };
-    let result = Terminal::new(&run, screen).drive(&world, async |reconciler| {
+    let result = Terminal::new(&run, env).drive(&world, async |reconciler| {
         let reconciler = Reconciler { holder: &holder, ..reconciler };
         let notifier = webhook.as_ref().map(|webhook| webhook as &dyn Notifier);
         let run = UnattendedRun {
@@ -86,9 +84,9 @@ pub(crate) fn run(
         screen.json_line(&render::json::report(&summary, json!({ "attention": attention })));
     } else {
         screen.line(&render::text::wrap(&summary, "", ""));
-        attention.iter().for_each(|finding| {
-            screen.line(&render::text::wrap(finding, "Needs attention: ", "  "))
-        });
+        for finding in &attention {
+            screen.line(&render::text::wrap(finding, "Needs attention: ", "  "));
+        }
     }
     Ok(if attention.is_empty() { Exit::Success } else { Exit::Changes })
 }

@@ -2,12 +2,12 @@
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::{confirm, source};
-use crate::cli::options::{StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::input::confirm;
+use crate::cli::options::StackArgument;
 use crate::cli::planning;
-use crate::cli::worlds::{self, AnyWorld};
+use crate::cli::worlds::{AccessMode, AnyWorld};
 use crate::lock::{self, StackLock};
 use crate::observed::{ObjectVersion, ReadScope};
 use crate::render::outcome;
@@ -34,14 +34,11 @@ pub(crate) struct UnlockOptions {
 }
 
 /// Releases the lock after confirmation, regardless of its holder.
-pub(crate) fn run(
-    options: &UnlockOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let source = source::stack(&options.stack.stack, target)?;
+pub(crate) fn run(options: &UnlockOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let screen = &env.screen;
+    let source = env.read_stack(&options.stack.stack)?;
     let stack = &source.stack;
-    let world = worlds::for_stack(stack, worlds::AccessMode::Write, screen)?;
+    let world = env.open(stack, AccessMode::Write)?;
     let runtime = planning::runtime()?;
     let Some((lock, version)) = runtime.block_on(read_lock(&world, stack))? else {
         screen.line(&format!("Stack `{}` is not locked.", stack.name));

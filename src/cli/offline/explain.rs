@@ -4,11 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
 use crate::cli::offline::show;
-use crate::cli::options::TargetOptions;
-use crate::cli::output::screen::Screen;
 use crate::language::diagnostics::ErrorCode;
 use crate::language::keys::{self, KeyEntry};
 use crate::observed::Observed;
@@ -46,11 +44,7 @@ pub(crate) struct ExplainOptions {
 }
 
 /// Prints everything that matches the query.
-pub(crate) fn run(
-    options: &ExplainOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &ExplainOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let mut tables = keys::stack();
     tables.extend(keys::module().into_iter().filter(|key| key.name == "outputs"));
     let entries = keys::entries(&tables);
@@ -66,9 +60,9 @@ pub(crate) fn run(
     if pages.is_empty() {
         let address: Address =
             options.what.parse().map_err(|_| no_match_error(&options.what, &entries))?;
-        pages.push(address_page(&address, options, target, screen)?);
+        pages.push(address_page(&address, options, env)?);
     }
-    screen.print(&pages.join("\n"));
+    env.screen.print(&pages.join("\n"));
     Ok(Exit::Success)
 }
 
@@ -109,10 +103,9 @@ fn key_pages(matches: &[KeyEntry]) -> Vec<String> {
 fn address_page(
     address: &Address,
     options: &ExplainOptions,
-    target: &TargetOptions,
-    screen: &Screen,
+    env: &CommandEnv,
 ) -> Result<String, CommandError> {
-    let stack = show::with_initial_names(&source::stack(&options.stack, target)?.stack, screen);
+    let stack = show::with_initial_names(&env.read_stack(&options.stack)?.stack, &env.screen);
     let observed = Observed::default();
     let desired = desired::build(&stack, &observed);
     let parts = parts::parts(&stack, &desired, &observed);

@@ -3,10 +3,10 @@
 use clap::Args;
 use serde_json::{Value, json};
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::{modules, source};
-use crate::cli::options::{StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::input::modules;
+use crate::cli::options::StackArgument;
 use crate::desired::pod::images;
 use crate::wording::{escape_untrusted, truncate};
 
@@ -38,12 +38,8 @@ pub(crate) struct ImagesOptions {
 }
 
 /// Prints the images of a stack.
-pub(crate) fn run(
-    options: &ImagesOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let all = images::of_stack(&source::stack(&options.stack.stack, target)?.stack);
+pub(crate) fn run(options: &ImagesOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let all = images::of_stack(&env.read_stack(&options.stack.stack)?.stack);
     let names: Vec<&str> = all.keys().map(String::as_str).collect();
     let results = if options.check {
         modules::images::exist(&names).map_err(CommandError::without_help)?
@@ -65,15 +61,17 @@ pub(crate) fn run(
         } else {
             let status = status.map(|status| format!("{status:<9}")).unwrap_or_default();
             let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-            screen.line(&escape_untrusted(&format!("{status}{name}{reason}")));
+            env.screen.line(&escape_untrusted(&format!("{status}{name}{reason}")));
         }
     }
     if options.json {
-        screen.json_pretty(&json!({ "images": entries }));
+        env.screen.json_pretty(&json!({ "images": entries }));
     }
-    Ok(match () {
-        () if results.iter().any(Result::is_err) => Exit::Error,
-        () if results.contains(&Ok(false)) => Exit::Changes,
-        () => Exit::Success,
+    Ok(if results.iter().any(Result::is_err) {
+        Exit::Error
+    } else if results.contains(&Ok(false)) {
+        Exit::Changes
+    } else {
+        Exit::Success
     })
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use db_engine::cluster::EngineKind;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::options::TargetOptions;
 use crate::cli::output::screen::Screen;
@@ -71,11 +72,8 @@ enum DiskKind {
 }
 
 /// Writes a starter stack, and prompts for any missing options.
-pub(crate) fn run(
-    options: &InitOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &InitOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let CommandEnv { target, screen } = env;
     let is_stdout = options.file == Path::new("-");
     refuse_existing(&options.file)?;
     let namespace = target.namespace.clone();

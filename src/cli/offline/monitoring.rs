@@ -4,10 +4,9 @@ use clap::Args;
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::options::StackArgument;
 use crate::cli::value_parsers;
 use crate::render::monitoring;
 
@@ -49,12 +48,9 @@ pub(crate) struct DashboardOptions {
     pub(crate) engine: Option<EngineKind>,
 }
 
-pub(crate) fn alerts(
-    options: &AlertsOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let stack = source::stack(&options.stack.stack, target)?.stack;
+pub(crate) fn alerts(options: &AlertsOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let screen = &env.screen;
+    let stack = env.read_stack(&options.stack.stack)?.stack;
     if stack.clusters.values().all(|cluster| cluster.metrics.is_none()) {
         return Err(CommandError::new(
             "no cluster in the stack sets `metrics`, so Prometheus has nothing to alert on",
@@ -81,13 +77,12 @@ pub(crate) fn alerts(
 
 pub(crate) fn dashboard(
     options: &DashboardOptions,
-    target: &TargetOptions,
-    screen: &Screen,
+    env: &CommandEnv,
 ) -> Result<Exit, CommandError> {
     let engine = match options.engine {
         Some(engine) => engine,
         None => {
-            let stack = source::stack(&options.stack.stack, target)?.stack;
+            let stack = env.read_stack(&options.stack.stack)?.stack;
             let mut engines = stack.clusters.values().map(|cluster| cluster.engine);
             let only = engines
                 .next()
@@ -100,6 +95,6 @@ pub(crate) fn dashboard(
             })?
         }
     };
-    screen.json_pretty(&monitoring::dashboard::json(engine));
+    env.screen.json_pretty(&monitoring::dashboard::json(engine));
     Ok(Exit::Success)
 }

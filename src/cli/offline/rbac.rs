@@ -2,10 +2,9 @@
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::options::StackArgument;
 use crate::cli::value_parsers::{service_account, subject};
 use crate::render::roles::{Grant, yaml};
 
@@ -44,12 +43,8 @@ pub(crate) struct RbacOptions {
 }
 
 /// Prints the least-privilege roles for a stack.
-pub(crate) fn run(
-    options: &RbacOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let stack = source::stack(&options.stack.stack, target)?.stack;
+pub(crate) fn run(options: &RbacOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let stack = env.read_stack(&options.stack.stack)?.stack;
     // The default namespace is the stack's, like the current namespace in kubectl.
     let account = |text: &String| match text.split_once([':', '/']) {
         Some((namespace, name)) => (namespace.to_owned(), name.to_owned()),
@@ -61,6 +56,6 @@ pub(crate) fn run(
         groups: options.groups.clone(),
         accounts: options.accounts.iter().map(account).collect(),
     };
-    screen.print(&yaml(&stack, &grant));
+    env.screen.print(&yaml(&stack, &grant));
     Ok(Exit::Success)
 }

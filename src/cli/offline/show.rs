@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Value, json};
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source::{self, StackOrPlan};
-use crate::cli::options::TargetOptions;
 use crate::cli::output::plan_output::OutputFormats;
 use crate::cli::output::screen::Screen;
 use crate::observed::Observed;
@@ -44,15 +44,12 @@ pub(crate) struct ShowOptions {
 }
 
 /// Prints a saved plan, a stack with its defaults or, with `--json`, a stack's manifests.
-pub(crate) fn run(
-    options: &ShowOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &ShowOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let screen = &env.screen;
     let formats =
         OutputFormats { html: options.html.as_deref(), full: options.full, json: options.json };
     formats.check()?;
-    match source::read_stack_or_plan(&options.file, target)? {
+    match source::read_stack_or_plan(&options.file, &env.target)? {
         StackOrPlan::Plan(plan) => formats.emit(&plan, screen)?,
         StackOrPlan::Stack(_) if options.html.is_some() => {
             let (file, prefix) = (options.file.display(), "--html requires a saved plan, but");

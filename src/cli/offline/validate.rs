@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::source;
 use crate::cli::options::TargetOptions;
 use crate::cli::output::diagnostics::{diagnostics, report_json};
-use crate::cli::output::screen::Screen;
 use crate::render::text::count;
 
 pub(crate) const EXAMPLES: &str = "\
@@ -39,12 +39,9 @@ pub(crate) struct ValidateOptions {
 }
 
 /// Validates each stack, and prints its errors or a summary.
-pub(crate) fn run(
-    options: &ValidateOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let target = TargetOptions { inputs: target.inputs.clone(), ..TargetOptions::default() };
+pub(crate) fn run(options: &ValidateOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let screen = &env.screen;
+    let target = TargetOptions { inputs: env.target.inputs.clone(), ..TargetOptions::default() };
     let check = |file: &PathBuf| validate_file(file, &target);
     if let [file] = options.stacks.as_slice() {
         let summary = check(file)?;

@@ -54,8 +54,8 @@ mod tests {
         let world = DelayedWorld(Sandbox::in_memory(), Cell::new(None));
         let mut reported = Vec::new();
         let work = async {
-            for hindrance in [None, Some("busy"), Some("busy"), None, Some("\u{1b}[2J"), None] {
-                world.1.set(hindrance);
+            for cause in [None, Some("busy"), Some("busy"), None, Some("\u{1b}[2J"), None] {
+                world.1.set(cause);
                 tokio::task::yield_now().await;
             }
             7

@@ -30,9 +30,10 @@ impl OutputFormats<'_> {
             let message = "--json and `--html -` both print to standard output";
             return Err(CommandError::new(message, "write the HTML to a file with `--html FILE`"));
         }
-        self.html
-            .filter(|_| !self.is_html_to_stdout())
-            .map_or(Ok(()), |path| resolve_output_path(path).map(|_| ()))
+        if let Some(path) = self.html.filter(|_| !self.is_html_to_stdout()) {
+            resolve_output_path(path)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn emit(&self, plan: &Plan, screen: &Screen) -> Result<(), CommandError> {

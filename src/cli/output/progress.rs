@@ -30,8 +30,12 @@ const BAR_MARGIN: usize = 12;
 /// The maximum number of progress bars. Each bar uses a thread, and hundreds of steps may be waiting.
 const BARS_MAX: usize = 16;
 
-/// The progress bar of each running step, with the step's last reason for waiting that was printed in full above the bars.
-type RunningBars = BTreeMap<StepId, (ProgressBar, Option<String>)>;
+/// The progress bar of a running step.
+pub(crate) struct StepBar {
+    bar: ProgressBar,
+    /// The last reason for waiting that was printed in full above the bars.
+    printed: Option<String>,
+}
 
 pub(crate) enum ProgressDisplay<'a> {
     /// One JSON object per line.
@@ -39,7 +43,7 @@ pub(crate) enum ProgressDisplay<'a> {
     /// One line per event. A waiting step's unchanged message is repeated every minute, to show that the apply is still running.
     Lines(&'a Screen, RefCell<BTreeMap<StepId, (StepEventKind, Duration)>>),
     /// A spinner for each running step. Finished steps scroll away above the spinners.
-    Bars(Screen, MultiProgress, RefCell<RunningBars>),
+    Bars(Screen, MultiProgress, RefCell<BTreeMap<StepId, StepBar>>),
 }
 
 impl<'a> ProgressDisplay<'a> {
@@ -63,22 +67,22 @@ impl<'a> ProgressDisplay<'a> {
         match self {
             Self::Json(screen) => screen.json_line(&value),
             Self::Lines(screen, _) => screen.line(&text),
-            Self::Bars(_, multi_bar, _) => drop(multi_bar.println(text)),
+            Self::Bars(_, multi_bar, _) => print_above(multi_bar, &text),
         }
     }
 
     /// Reports that the apply continues with a new plan, or why it cannot.
-    pub(crate) fn report_replan(&self, turn: ReplanEvent<'_>) {
-        let text = outcome::resume_note(turn);
+    pub(crate) fn report_replan(&self, event: ReplanEvent<'_>) {
+        let text = outcome::resume_note(event);
         match self {
             Self::Json(screen) => {
                 screen.json_line(&json::delay_message(&text));
-                if let ReplanEvent::Resumed { plan, .. } = turn {
+                if let ReplanEvent::Resumed { plan, .. } = event {
                     screen.json_line(&json::planned(plan));
                 }
             }
             Self::Lines(screen, _) => screen.line(&text),
-            Self::Bars(_, multi_bar, _) => drop(multi_bar.println(text)),
+            Self::Bars(_, multi_bar, _) => print_above(multi_bar, &text),
         }
     }
 
@@ -86,7 +90,7 @@ impl<'a> ProgressDisplay<'a> {
         match self {
             Self::Json(screen) => screen.json_line(&json::delay_message(reason)),
             Self::Lines(screen, _) => screen.note(reason),
-            Self::Bars(_, multi_bar, _) => drop(multi_bar.println(reason)),
+            Self::Bars(_, multi_bar, _) => print_above(multi_bar, reason),
         }
     }
 
@@ -112,6 +116,12 @@ impl<'a> ProgressDisplay<'a> {
             }
         }
     }
+}
+
+/// Prints a line above the progress bars.
+fn print_above(multi_bar: &MultiProgress, text: &str) {
+    // The terminal may have gone away; the apply must not stop for that.
+    let _ = multi_bar.println(text);
 }
 
 /// Returns the line width, at most the terminal's. A terminal would wrap longer lines in the middle of a word.
@@ -155,7 +165,7 @@ fn differs_only_in_numbers(left: &StepEventKind, right: &StepEventKind) -> bool 
 fn update_bars(
     screen: &Screen,
     multi_bar: &MultiProgress,
-    bars: &RefCell<RunningBars>,
+    bars: &RefCell<BTreeMap<StepId, StepBar>>,
     plan: &Plan,
     event: &StepEvent,
 ) {
@@ -169,32 +179,31 @@ fn update_bars(
         }
         bar.set_message(truncate(&title));
         bar.enable_steady_tick(TICK_INTERVAL);
-        bars.insert(event.step.clone(), (bar, None));
+        bars.insert(event.step.clone(), StepBar { bar, printed: None });
     }
     match &event.kind {
         StepEventKind::Started => {}
         StepEventKind::Waiting { why, .. } => {
-            if let Some((bar, printed)) = bars.get_mut(&event.step) {
+            if let Some(StepBar { bar, printed }) = bars.get_mut(&event.step) {
                 let message = events::waiting(&title, &event.kind);
                 // Print the reason in full if the bar would truncate it.
                 let reason = why.first().filter(|_| truncate(&message) != message);
                 if reason.is_some() && reason != printed.as_ref() {
                     *printed = reason.cloned();
-                    let _ = multi_bar.println(wrap_progress(&message, width()));
+                    print_above(multi_bar, &wrap_progress(&message, width()));
                 }
                 bar.set_message(truncate(&message));
             }
         }
         StepEventKind::Warning { .. } => {
-            let _ = multi_bar.println(events::line_within(plan, event, screen.paint, width()));
+            print_above(multi_bar, &events::line_within(plan, event, screen.paint, width()));
         }
         StepEventKind::Done { .. } | StepEventKind::Failed { .. } => {
-            if let Some((bar, _)) = bars.remove(&event.step) {
+            if let Some(StepBar { bar, .. }) = bars.remove(&event.step) {
                 bar.finish_and_clear();
             }
             let line = events::line_within(plan, event, screen.paint, width());
-            // The terminal may have gone away; the apply must not stop for that.
-            let _ = multi_bar.println(line);
+            print_above(multi_bar, &line);
         }
     }
 }

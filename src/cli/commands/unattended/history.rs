@@ -3,12 +3,13 @@
 use clap::Args;
 use serde_json::json;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{StackArgument, TargetOptions};
+use crate::cli::options::StackArgument;
 use crate::cli::output::plan_output;
 use crate::cli::output::screen::Screen;
-use crate::cli::{planning, worlds};
+use crate::cli::planning;
+use crate::cli::worlds::AccessMode;
 use crate::inventory::history::{History, RunEntry};
 use crate::plan::saved;
 use crate::render;
@@ -39,14 +40,11 @@ pub(crate) struct HistoryOptions {
     pub(crate) json: bool,
 }
 
-pub(crate) fn run(
-    options: &HistoryOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let source = source::stack(&options.stack.stack, target)?;
+pub(crate) fn run(options: &HistoryOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let screen = &env.screen;
+    let source = env.read_stack(&options.stack.stack)?;
     let (stack, namespace) = (&source.stack.name, &source.stack.namespace);
-    let world = worlds::for_stack(&source.stack, worlds::AccessMode::ReadOnly, screen)?;
+    let world = env.open(&source.stack, AccessMode::ReadOnly)?;
     let read =
         planning::runtime()?.block_on(StackRecords { world: &world, namespace, stack }.read());
     let all: History = read.map_err(CommandError::without_help)?;

@@ -2,9 +2,10 @@
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::CommandError;
 use crate::cli::input::source;
-use crate::cli::options::{StackArgument, TargetOptions};
+use crate::cli::options::StackArgument;
 use crate::cli::output::screen::Screen;
 use crate::cli::value_parsers::stack_name;
 use crate::cli::worlds::{self, AccessMode, AnyWorld};
@@ -28,10 +29,9 @@ pub(super) struct StackIdentity {
 }
 
 impl StackChoice {
-    pub(super) fn read(&self, flags: &TargetOptions) -> Result<StackIdentity, CommandError> {
+    pub(super) fn read(&self, env: &CommandEnv) -> Result<StackIdentity, CommandError> {
         let Some(name) = self.name.clone() else {
-            let source::StackSource { stack, invocation, .. } =
-                source::stack(&self.file.stack, flags)?;
+            let source::StackSource { stack, invocation, .. } = env.read_stack(&self.file.stack)?;
             return Ok(StackIdentity {
                 name: stack.name,
                 namespace: stack.namespace,
@@ -40,7 +40,7 @@ impl StackChoice {
             });
         };
         let (mut namespace, mut target) = (name.clone(), Target::default());
-        source::override_target(&mut namespace, &mut target, flags)?;
+        source::override_target(&mut namespace, &mut target, &env.target)?;
         Ok(StackIdentity { name, namespace, target, invocation: Invocation::default() })
     }
 }

@@ -5,11 +5,11 @@ use serde_json::json;
 
 use super::identity::StackChoice;
 use super::not_installed;
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::confirm;
-use crate::cli::options::TargetOptions;
-use crate::cli::output::screen::Screen;
-use crate::cli::{holder, planning, worlds};
+use crate::cli::worlds::AccessMode;
+use crate::cli::{holder, planning};
 use crate::desired::unattended::cron_job_key;
 use crate::inventory::control::{Control, Pause};
 use crate::reconcile::ReconcileEnd;
@@ -59,45 +59,37 @@ pub(crate) struct ResumeOptions {
     pub(crate) json: bool,
 }
 
-pub(crate) fn pause(
-    options: &PauseOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn pause(options: &PauseOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let reason = truncate(options.reason.as_deref().unwrap_or_default(), REASON_CHARS_MAX);
-    switch(&options.shared, Some(&reason), target, screen)
+    switch(&options.shared, Some(&reason), env)
 }
 
-pub(crate) fn resume(
-    options: &ResumeOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    switch(options, None, target, screen)
+pub(crate) fn resume(options: &ResumeOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    switch(options, None, env)
 }
 
 /// Pauses the runs if there is a reason, which may be empty. Otherwise resumes them.
 fn switch(
     options: &ResumeOptions,
     reason: Option<&str>,
-    target: &TargetOptions,
-    screen: &Screen,
+    env: &CommandEnv,
 ) -> Result<Exit, CommandError> {
+    let screen = &env.screen;
     if options.json && !options.auto_approve {
         return Err(CommandError::new(
             "cannot prompt for confirmation with --json",
             "add --auto-approve",
         ));
     }
-    let source = options.stack.read(target)?;
-    let (stack, namespace) = (&source.name, &source.namespace);
-    let (world, runtime) = (source.open(worlds::AccessMode::Write, screen)?, planning::runtime()?);
+    let identity = options.stack.read(env)?;
+    let (stack, namespace) = (&identity.name, &identity.namespace);
+    let (world, runtime) = (identity.open(AccessMode::Write, screen)?, planning::runtime()?);
     let (records, key) =
         (StackRecords { world: &world, namespace, stack }, cron_job_key(namespace, stack));
     let missing = || {
         not_installed(
             &format!("the stack has no unattended runs: {key} does not exist"),
-            &source.invocation,
+            &identity.invocation,
         )
     };
     let [cron_job] =
