@@ -5,13 +5,13 @@
 #![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 use std::time::Duration;
-use tsinfra::plan::operation::Operation;
 
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 use tsinfra::apply;
 use tsinfra::apply::lock_guard::LockRequest;
 use tsinfra::plan::graph::StepGraph;
+use tsinfra::plan::operation::Operation;
 use tsinfra::plan::step::{Step, StepId, Until};
 use tsinfra::plan::{Plan, PlanPurpose};
 use tsinfra::rehearsal::forecast::{

@@ -10,7 +10,6 @@ mod request;
 mod saved;
 pub mod unattended;
 
-use crate::plan::operation::Operation;
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,7 +17,6 @@ use std::time::Duration;
 pub use limits::RunLimits;
 use limits::RunSupervisor;
 use replan::{REPLANS_MAX, ResumableApply};
-
 pub use request::ReconcileRequest;
 pub use saved::SavedApplyError;
 
@@ -28,6 +26,7 @@ use crate::apply::{
     ApplyOutcome, {self},
 };
 use crate::permissions::missing;
+use crate::plan::operation::Operation;
 use crate::plan::policy::window::Postponement;
 use crate::plan::step::StepId;
 use crate::plan::{Plan, PlanPurpose};

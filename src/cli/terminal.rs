@@ -1,9 +1,5 @@
 //! Plans and applies a stack from a terminal: prints progress, prompts for approval and handles Ctrl-C.
 
-use crate::plan::operation::Operation;
-use crate::plan::selection::Selection;
-use crate::stack::Stack;
-use crate::survey::PlanError;
 use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::sync::Arc;
@@ -12,21 +8,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
 
+use super::command_env::CommandEnv;
 use super::exit::{CommandError, Exit};
 use super::input::confirm;
-use super::input::source::{
-    StackSource, {self},
-};
-use super::options::{RunOptions, TargetOptions};
+use super::input::source::StackSource;
+use super::options::RunOptions;
 use super::output::delay::report_delays;
 use super::output::plan_output;
 use super::output::progress::ProgressDisplay;
 use super::output::screen::Screen;
-use super::{holder, planning, worlds};
+use super::worlds::AccessMode;
+use super::{holder, planning};
 use crate::apply::ApplyOutcome;
+use crate::plan::operation::Operation;
+use crate::plan::selection::Selection;
 use crate::plan::{Plan, PlanPurpose};
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use crate::render;
+use crate::stack::Stack;
+use crate::survey::PlanError;
 use crate::world::World;
 
 #[derive(Clone, Copy, Debug)]
@@ -35,12 +35,19 @@ pub(super) struct Terminal<'a> {
     /// True if a printed plan shows every field of new objects.
     pub(super) full: bool,
     pub(super) limits: &'a RunLimits,
-    pub(super) screen: &'a Screen,
+    pub(super) env: &'a CommandEnv,
+}
+
+/// The result of a command that applies a stack.
+pub(super) struct Reconciled {
+    /// The last plan, because an apply may plan again.
+    pub(super) plan: Plan,
+    pub(super) exit: Exit,
 }
 
 impl<'a> Terminal<'a> {
-    pub(super) fn new(options: &'a RunOptions, screen: &'a Screen) -> Self {
-        Self { options, full: false, limits: RunLimits::NONE, screen }
+    pub(super) fn new(options: &'a RunOptions, env: &'a CommandEnv) -> Self {
+        Self { options, full: false, limits: RunLimits::NONE, env }
     }
 
     /// Fails if `--json` is used without `--auto-approve`, because a program cannot answer a confirmation prompt.
@@ -54,44 +61,48 @@ impl<'a> Terminal<'a> {
         Ok(())
     }
 
+    /// Reads a stack file, after checking that its plan can be approved.
+    pub(super) fn read_stack(self, file: &Path) -> Result<StackSource, CommandError> {
+        self.require_approval_for_json()?;
+        self.env.read_stack(file)
+    }
+
     /// Runs an operation on a part of the stack in a file.
     pub(super) fn reconcile_selection(
         self,
         file: &Path,
-        target: &TargetOptions,
+
         operation: Operation,
         consents: &[String],
         selection: Selection,
     ) -> Result<Exit, CommandError> {
-        self.require_approval_for_json()?;
-        let source = source::stack(file, target)?;
+        let source = self.read_stack(file)?;
         let request =
             ReconcileRequest { selection, ..planning::request(&source, operation, consents) };
-        Ok(self.reconcile(&source, &request)?.1)
+        Ok(self.reconcile(&source, &request)?.exit)
     }
 
     /// Runs the operation that `resolve` finds for a command's arguments, such as a member's name.
     pub(super) fn reconcile_resolved(
         self,
         file: &Path,
-        target: &TargetOptions,
+
         consents: &[String],
         resolve: impl AsyncFnOnce(&dyn World, &Stack) -> Result<Operation, PlanError>,
-    ) -> Result<(Plan, Exit), CommandError> {
-        self.require_approval_for_json()?;
-        let source = &source::stack(file, target)?;
+    ) -> Result<Reconciled, CommandError> {
+        let source = &self.read_stack(file)?;
         self.reconcile_with(source, async |reconciler| {
             let operation = resolve(reconciler.world, &source.stack).await?;
             reconciler.run(&planning::request(source, operation, consents)).await
         })
     }
 
-    /// Plans a stack, and applies the plan after approval. Returns the exit code and the last plan, as an apply may plan again.
+    /// Plans a stack, and applies the plan after approval.
     pub(super) fn reconcile(
         self,
         source: &StackSource,
         request: &ReconcileRequest<'_>,
-    ) -> Result<(Plan, Exit), CommandError> {
+    ) -> Result<Reconciled, CommandError> {
         self.reconcile_with(source, async |reconciler| reconciler.run(request).await)
     }
 
@@ -100,11 +111,11 @@ impl<'a> Terminal<'a> {
         self,
         source: &StackSource,
         work: impl AsyncFnOnce(Reconciler<'_>) -> Result<(Plan, ReconcileEnd), PlanError>,
-    ) -> Result<(Plan, Exit), CommandError> {
-        let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, self.screen)?;
+    ) -> Result<Reconciled, CommandError> {
+        let world = self.env.open(&source.stack, AccessMode::Write)?;
         let (plan, end) =
             self.drive(&world, work)?.map_err(|error| planning::failure(source, error))?;
-        Ok((plan, end.into()))
+        Ok(Reconciled { plan, exit: end.into() })
     }
 
     /// Runs `work` with a reconciler that prints and prompts on the terminal. Fails if the user does not confirm a plan.
@@ -120,7 +131,7 @@ impl<'a> Terminal<'a> {
         let reconciler = Reconciler {
             world,
             holder: &holder::name(),
-            lock_timeout: self.options.lock.patience,
+            lock_timeout: self.options.lock.timeout,
             stop: &printer.stop,
             limits: self.limits,
             approve: &|plan| {
@@ -138,32 +149,29 @@ impl<'a> Terminal<'a> {
             return Ok(());
         }
         let (prompt, word) = confirmation_prompt(plan);
-        confirm::prompt(&prompt, word, "--auto-approve", self.screen)
+        confirm::prompt(&prompt, word, "--auto-approve", &self.env.screen)
     }
 
     pub(super) fn print_plan(self, plan: &Plan) {
         if self.options.json {
-            self.screen.json_line(&render::json::version());
-            self.screen.json_line(&render::json::planned(plan));
+            self.env.screen.json_line(&render::json::version());
+            self.env.screen.json_line(&render::json::planned(plan));
             if plan.is_empty() && !plan.conclusions.is_empty() {
-                self.screen.json_line(&render::json::conclusions(plan));
+                self.env.screen.json_line(&render::json::conclusions(plan));
             }
         } else {
-            plan_output::print_text(plan, self.full, self.screen);
+            plan_output::print_text(plan, self.full, &self.env.screen);
         }
     }
 
     fn print_not_started(self, plan: &Plan) {
-        self.screen.json_line(&render::json::outcome_message(
-            plan,
-            &ApplyOutcome::default(),
-            false,
-            plan.steps.len(),
-        ));
+        let message =
+            render::json::outcome_message(plan, &ApplyOutcome::default(), false, plan.steps.len());
+        self.env.screen.json_line(&message);
     }
 
     fn print_outcome(self, plan: &Plan, outcome: &ApplyOutcome, complete: bool) {
-        let screen = self.screen;
+        let screen = &self.env.screen;
         for result in render::backups::results(outcome) {
             if self.options.json {
                 screen.json_line(&render::json::backup_result(result))
@@ -196,7 +204,7 @@ struct EventPrinter<'a> {
 
 impl EventPrinter<'_> {
     fn print(&self, event: ReconcileEvent<'_>) {
-        let (screen, json) = (self.terminal.screen, self.terminal.options.json);
+        let (screen, json) = (&self.terminal.env.screen, self.terminal.options.json);
         let mut progress = self.progress.borrow_mut();
         match event {
             ReconcileEvent::Planned(plan) => self.terminal.print_plan(plan),
@@ -226,11 +234,15 @@ impl EventPrinter<'_> {
                 }
                 *progress = Some(ProgressDisplay::new(screen, json));
             }
-            ReconcileEvent::Lock(event) => progress.iter().for_each(|it| it.report_lock(event)),
-            ReconcileEvent::Step(plan, event) => {
-                progress.iter().for_each(|it| it.report_event(plan, event))
+            ReconcileEvent::Lock(event) => {
+                progress.iter().for_each(|display| display.report_lock(event))
             }
-            ReconcileEvent::Replan(event) => progress.iter().for_each(|it| it.report_replan(event)),
+            ReconcileEvent::Step(plan, event) => {
+                progress.iter().for_each(|display| display.report_event(plan, event))
+            }
+            ReconcileEvent::Replan(event) => {
+                progress.iter().for_each(|display| display.report_replan(event))
+            }
             ReconcileEvent::Applied { plan, outcome, is_complete } => {
                 progress.take().into_iter().for_each(ProgressDisplay::finish);
                 self.terminal.print_outcome(plan, outcome, is_complete);
@@ -239,7 +251,7 @@ impl EventPrinter<'_> {
                 if json {
                     screen.json_line(&render::json::conclusions(plan))
                 } else {
-                    screen.print(&render::outcome::conclusions(plan))
+                    screen.print(&render::plan::conclusions(plan))
                 }
             }
             ReconcileEvent::Converged(plan) if !json && !plan.missing.is_empty() => {

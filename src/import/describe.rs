@@ -8,7 +8,7 @@ use db_engine::drivers::driver;
 use db_engine::engine::{COPY_THE_DATA, Unsupported};
 use serde_json::{Value, json};
 
-use super::document::StackDocument;
+use super::document::{CarryOver, StackDocument};
 use super::{FoundCluster, FoundPool, ImportRequest, pod};
 use crate::desired::members;
 use crate::k8s::object::{Kind, Labels, ObjectKey};
@@ -25,13 +25,20 @@ const DEFAULTS: [(&str, &str); 3] = [
     ("externalTrafficPolicy", "Cluster"),
 ];
 
-/// Returns the file's text, the stack, and the parts of the old pod templates that the stack lacks.
+pub(super) struct DescribedStack {
+    /// The stack file's content.
+    pub(super) text: String,
+    pub(super) stack: Stack,
+    /// The parts of the old pod templates that the stack lacks, each with the reason.
+    pub(super) omissions: Vec<String>,
+}
+
 pub(super) fn stack(
     request: &ImportRequest<'_>,
     cluster: &FoundCluster<'_>,
-) -> Result<(String, Stack, Vec<String>), Unsupported> {
+) -> Result<DescribedStack, Unsupported> {
     let mut document = StackDocument::default();
-    document.add(&frame(request, cluster));
+    document.add(&stack_and_target(request, cluster));
     document.add(&cluster.at(settings::required(cluster)?));
     let services = services(cluster);
     for (key, live) in &services {
@@ -45,24 +52,24 @@ pub(super) fn stack(
     }
     let defaults = parse(&document)?;
     document.add(&cluster.at(image(cluster, &defaults)));
-    let (mut parts, mut omissions) = settings::optional(cluster);
+    let mut carried = settings::optional(cluster);
     for pool in &cluster.pools {
-        let (more, omitted) = pod::parts(cluster, pool, &defaults);
-        parts.extend(more);
-        omissions.extend(omitted);
+        pod::carry_over(cluster, pool, &defaults, &mut carried);
     }
+    let CarryOver { parts, mut omissions } = carried;
     parse(&document)?;
     omissions.extend(document.add_valid(parts));
     let stack = parse(&document)?;
     let names = stack.with_inherited_names(&stack.names, |_| true);
-    Ok((format!("{HEADER}{}", document.text()), Stack { names, ..stack }, omissions))
+    let text = format!("{HEADER}{}", document.text());
+    Ok(DescribedStack { text, stack: Stack { names, ..stack }, omissions })
 }
 
 fn parse(document: &StackDocument) -> Result<Stack, Unsupported> {
     document.parse().map_err(|error| {
-        let fix = error
-            .help
-            .map(|it| format!("{it}. Make that change with the tool that runs the cluster, or "));
+        let fix = error.help.map(|help| {
+            format!("{help}. Make that change with the tool that runs the cluster, or ")
+        });
         Unsupported::new(
             format!("no valid stack describes this cluster: {}", error.message),
             format!("{}{COPY_THE_DATA}", fix.unwrap_or_default()),
@@ -85,13 +92,13 @@ impl FoundCluster<'_> {
     }
 }
 
-fn frame(request: &ImportRequest<'_>, cluster: &FoundCluster<'_>) -> Value {
+fn stack_and_target(request: &ImportRequest<'_>, cluster: &FoundCluster<'_>) -> Value {
     let marker = format!(".{}.svc.", request.namespace);
     let domain = cluster
         .pools
         .iter()
         .find_map(|pool| Some(pool.domain.split_once(&marker)?.1))
-        .filter(|it| *it != "cluster.local");
+        .filter(|domain| *domain != "cluster.local");
     let target = match &request.target {
         Target::Sandbox => json!({ "sandbox": true }),
         Target::Kubernetes { kubeconfig, context } => {
@@ -125,7 +132,10 @@ fn service(cluster: &FoundCluster<'_>, live: &LiveObject) -> Value {
 
 /// Returns the `image` keys. A tag that does not name the running release is replaced by the vendor's tag for that release.
 fn image(cluster: &FoundCluster<'_>, defaults: &Stack) -> Value {
-    let declared = defaults.clusters.values().find_map(|it| Some((it, it.pools.values().next()?)));
+    let declared = defaults
+        .clusters
+        .values()
+        .find_map(|declared| Some((declared, declared.pools.values().next()?)));
     let serving = cluster.pools.iter().find(|pool| pool.config.role != Role::Control);
     let Some(((declared, first), pool)) = declared.zip(serving) else { return json!({}) };
     let vendor = members::workload(defaults, declared, first).image;
@@ -133,15 +143,15 @@ fn image(cluster: &FoundCluster<'_>, defaults: &Stack) -> Value {
     let is_vendor = repository.trim_start_matches("docker.io/")
         == vendor.repository.trim_start_matches("docker.io/");
     let is_pinned = tag.contains(driver(declared.engine).normalize_version(&declared.version))
-        && cluster.pools.iter().all(|it| it.set.image_tag() == tag);
+        && cluster.pools.iter().all(|pool| pool.set.image_tag() == tag);
     let template = pool.set.live.as_set().template();
-    let secrets: Vec<&Value> = template.pull_secrets().map(|it| &it["name"]).collect();
+    let secrets: Vec<&Value> = template.pull_secrets().map(|secret| &secret["name"]).collect();
     let image = json!({
         "repository": (!is_vendor).then_some(repository),
         "tag": (is_pinned && tag != vendor.tag).then_some(tag),
         "pull_policy": (pool.set.container.0["imagePullPolicy"] == "Never").then_some("Never"),
         "pull_secrets": (!secrets.is_empty()).then_some(secrets),
     });
-    let is_default = image.as_object().is_some_and(|it| it.values().all(Value::is_null));
+    let is_default = image.as_object().is_some_and(|keys| keys.values().all(Value::is_null));
     json!({ "image": (!is_default).then_some(image) })
 }

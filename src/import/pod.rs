@@ -7,7 +7,7 @@ use db_engine::drivers::driver;
 use db_engine::secret::looks_secret;
 use serde_json::{Value, json};
 
-use super::document::OptionalPart;
+use super::document::{CarryOver, OptionalPart};
 use super::{FoundCluster, FoundPool};
 use crate::desired::members;
 use crate::k8s::object::{Labels, text_map};
@@ -38,7 +38,7 @@ const DEFAULTS: [(&str, &str); 5] = [
 ];
 
 /// The prefixes of the labels and annotations that describe the previous tool.
-const TOOL_MARKS: [&str; 8] = [
+const TOOL_PREFIXES: [&str; 8] = [
     "helm.sh/",
     "meta.helm.sh/",
     "kubectl.kubernetes.io/",
@@ -53,9 +53,9 @@ const TOOL_MARKS: [&str; 8] = [
 pub(super) fn own_annotations(all: Option<&Value>) -> Option<Labels> {
     let mut own = text_map(all);
     own.retain(|name, value| {
-        !TOOL_MARKS.iter().any(|it| name.starts_with(it)) && !looks_secret(name, value)
+        !TOOL_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !looks_secret(name, value)
     });
-    Some(own).filter(|it| !it.is_empty())
+    Some(own).filter(|own| !own.is_empty())
 }
 
 struct TemplateParts<'a> {
@@ -63,43 +63,40 @@ struct TemplateParts<'a> {
     pool: &'a FoundPool<'a>,
     /// The name of the database container in tsinfra's pod template.
     container: &'static str,
-    parts: Vec<OptionalPart>,
-    omitted: Vec<String>,
+    carried: &'a mut CarryOver,
 }
 
-/// Returns the parts of a pod template that the stack can carry, and the other parts with the reason.
-pub(super) fn parts(
+/// Adds the parts of a pool's pod template to `carried`.
+pub(super) fn carry_over(
     cluster: &FoundCluster<'_>,
     pool: &FoundPool<'_>,
     defaults: &Stack,
-) -> (Vec<OptionalPart>, Vec<String>) {
-    let declared = defaults.clusters.values().find_map(|it| Some((it, it.pools.get(&pool.name)?)));
+    carried: &mut CarryOver,
+) {
+    let declared = defaults
+        .clusters
+        .values()
+        .find_map(|declared| Some((declared, declared.pools.get(&pool.name)?)));
     let Some(workload) =
         declared.map(|(declared, pool)| members::workload(defaults, declared, pool))
     else {
-        return Default::default();
+        return;
     };
-    let mut all = TemplateParts {
-        cluster,
-        pool,
-        container: workload.container,
-        parts: Vec::new(),
-        omitted: Vec::new(),
-    };
-    all.pod_fields(workload.user_id);
-    all.variables();
-    all.mounts(&workload.persistent_dirs.iter().map(|it| it.mount_path).collect());
-    all.other_containers();
+    let mut template = TemplateParts { cluster, pool, container: workload.container, carried };
+    template.pod_fields(workload.user_id);
+    template.variables();
+    template.mounts(&workload.persistent_dirs.iter().map(|dir| dir.mount_path).collect());
+    template.other_containers();
     for option in &pool.config.dropped_options {
-        all.omit(&format!("option {option}"), "tsinfra sets the command line");
+        template.omit(&format!("option {option}"), "tsinfra sets the command line");
     }
-    (all.parts, all.omitted)
 }
 
 impl TemplateParts<'_> {
     fn add(&mut self, name: &str, keys: Value) {
         let name = format!("{name} of {}", self.pool.set.key.name);
-        self.parts.push(OptionalPart { name, fragment: self.cluster.at_pool(self.pool, keys) });
+        let fragment = self.cluster.at_pool(self.pool, keys);
+        self.carried.parts.push(OptionalPart { name, fragment });
     }
 
     fn patch(&mut self, name: &str, spec: Value) {
@@ -107,7 +104,7 @@ impl TemplateParts<'_> {
     }
 
     fn omit(&mut self, name: &str, why: &str) {
-        self.omitted.push(format!("{name} of {}: {why}", self.pool.set.key.name));
+        self.carried.omissions.push(format!("{name} of {}: {why}", self.pool.set.key.name));
     }
 
     fn pod_fields(&mut self, usual_user: Option<i64>) {
@@ -115,25 +112,25 @@ impl TemplateParts<'_> {
         let security = |name: &str| {
             set.container.0["securityContext"][name]
                 .as_i64()
-                .or(template.security_context().and_then(|it| it[name].as_i64()))
+                .or(template.security_context().and_then(|context| context[name].as_i64()))
         };
         // The files on the volumes belong to this user.
-        let user =
-            Some(security("runAsUser").unwrap_or(0)).filter(|it| *it != usual_user.unwrap_or(0));
+        let user = Some(security("runAsUser").unwrap_or(0))
+            .filter(|user| *user != usual_user.unwrap_or(0));
         let group = security("fsGroup").or(security("runAsGroup"));
         let mut labels = own_annotations(template.metadata().labels()).unwrap_or_default();
         labels.retain(|name, _| !set.selector().contains_key(name));
         let keys = [
             ("user", json!(user)),
             ("group", json!(group)),
-            ("labels", json!(Some(labels).filter(|it| !it.is_empty()))),
+            ("labels", json!(Some(labels).filter(|labels| !labels.is_empty()))),
             ("annotations", json!(own_annotations(template.metadata().annotations()))),
             ("node_selector", json!(template.node_selector())),
         ];
-        for (key, value) in keys.into_iter().filter(|(_, it)| !it.is_null()) {
+        for (key, value) in keys.into_iter().filter(|(_, value)| !value.is_null()) {
             self.add(&format!("pod.{key}"), json!({ "pod": { key: value } }));
         }
-        if let Some(seconds) = template.grace_seconds().filter(|it| *it > 180) {
+        if let Some(seconds) = template.grace_seconds().filter(|grace| *grace > 180) {
             self.add("the grace period", json!({ "grace": format!("{seconds}s") }));
         }
         for (name, value) in template.spec().and_then(Value::as_object).into_iter().flatten() {
@@ -158,17 +155,17 @@ impl TemplateParts<'_> {
 
     fn variables(&mut self) {
         let (set, engine) = (&self.pool.set, driver(self.pool.set.engine));
-        let is_open = |name: &str| {
+        let is_uncovered = |name: &str| {
             !self.pool.config.understood.contains(name) && !["POD_NAME", "TZ"].contains(&name)
         };
-        let add = |all: &mut Self, name: &str, entry: Value| {
-            all.patch(
+        let add = |template: &mut Self, name: &str, entry: Value| {
+            template.patch(
                 &format!("variable {name}"),
-                json!({ "containers": [{ "name": all.container, "env": [entry] }] }),
+                json!({ "containers": [{ "name": template.container, "env": [entry] }] }),
             )
         };
-        for (name, value) in set.resolved.env.iter().filter(|(name, _)| is_open(name)) {
-            match set.container.variable(name).filter(|it| it.field_path().is_some()) {
+        for (name, value) in set.resolved.env.iter().filter(|(name, _)| is_uncovered(name)) {
+            match set.container.variable(name).filter(|variable| variable.field_path().is_some()) {
                 Some(variable) => add(self, name, variable.0.clone()),
                 None if looks_secret(name, value) => self.omit(
                     &format!("variable {name}"),
@@ -181,19 +178,17 @@ impl TemplateParts<'_> {
                 None => add(self, name, json!({ "name": name, "value": value.replace('$', "$$") })),
             }
         }
-        for variable in set
-            .container
-            .env()
-            .filter(|it| it.name().is_some_and(|name| !set.resolved.env.contains_key(name)))
-        {
+        for variable in set.container.env().filter(|variable| {
+            variable.name().is_some_and(|name| !set.resolved.env.contains_key(name))
+        }) {
             let name = variable.name().unwrap_or_default();
-            match engine.info().known_settings.lines().find(|it| engine.setting_variable(it) == name).zip(variable.secret()) {
+            match engine.info().known_settings.lines().find(|setting| engine.setting_variable(setting) == name).zip(variable.secret()) {
                 Some((setting, secret)) => self.add(&format!("setting {setting}"), json!({ "settings": { setting: { "secret": secret, "key": variable.secret_key() } } })),
                 None if variable.secret().is_some() && variable.secret() == self.cluster.database.credentials.as_deref() => {}
                 None => add(self, name, variable.0.clone()),
             }
         }
-        for source in set.container.env_sources().filter(|it| it.secret().is_some()) {
+        for source in set.container.env_sources().filter(|source| source.secret().is_some()) {
             self.patch(
                 "envFrom",
                 json!({ "containers": [{ "name": self.container, "envFrom": [source.0] }] }),
@@ -210,8 +205,9 @@ impl TemplateParts<'_> {
             .as_set()
             .template()
             .volumes()
-            .filter(|it| it.name().is_some_and(&is_mounted));
-        Some(volumes.map(|it| it.0.clone()).collect::<Vec<Value>>()).filter(|it| !it.is_empty())
+            .filter(|volume| volume.name().is_some_and(&is_mounted));
+        Some(volumes.map(|volume| volume.0.clone()).collect::<Vec<Value>>())
+            .filter(|volumes| !volumes.is_empty())
     }
 
     fn mounts(&mut self, own: &BTreeSet<&str>) {
@@ -225,10 +221,10 @@ impl TemplateParts<'_> {
                 .resolved
                 .files
                 .keys()
-                .filter(|it| is_inside(it))
-                .partition(|it| config.understood.contains(*it));
+                .filter(|file| is_inside(file))
+                .partition(|file| config.understood.contains(*file));
             let name = format!("the mount at {path}");
-            if set.template_names().any(|it| mount.name() == Some(it)) {
+            if set.template_names().any(|template| mount.name() == Some(template)) {
                 let holds_logs = is_inside(&config.log_dir)
                     && self.pool.volumes.claim_templates.contains_key(&VolumeContent::Logs);
                 if !(own.contains(path) || is_inside(&config.data_dir) || holds_logs) {
@@ -238,7 +234,7 @@ impl TemplateParts<'_> {
                     );
                 }
             } else if read.is_empty() {
-                let volumes = self.volumes_of(|it| mount.name() == Some(it));
+                let volumes = self.volumes_of(|volume| mount.name() == Some(volume));
                 self.patch(&name, json!({ "volumes": volumes, "containers": [{ "name": self.container, "volumeMounts": [mount.0] }] }));
             } else {
                 unread.iter().for_each(|file| {
@@ -253,8 +249,9 @@ impl TemplateParts<'_> {
 
     fn other_containers(&mut self) {
         let (set, template) = (&self.pool.set, self.pool.set.live.as_set().template());
-        let is_sidecar = |it: &ContainerView<'_>| it.restart_policy() == Some("Always");
-        for init in template.init_containers().filter(|it| !is_sidecar(it)) {
+        let is_sidecar =
+            |container: &ContainerView<'_>| container.restart_policy() == Some("Always");
+        for init in template.init_containers().filter(|container| !is_sidecar(container)) {
             self.omit(
                 &format!("init container {}", init.name().unwrap_or_default()),
                 "it prepares the old start command. If you still need it, add it to `pod.patch`",
@@ -262,18 +259,21 @@ impl TemplateParts<'_> {
         }
         let sidecars = template
             .containers()
-            .filter(|it| it.name() != set.container.name())
-            .map(|it| ("containers", it));
-        for (list, sidecar) in sidecars
-            .chain(template.init_containers().filter(is_sidecar).map(|it| ("initContainers", it)))
-        {
+            .filter(|container| container.name() != set.container.name())
+            .map(|container| ("containers", container));
+        for (list, sidecar) in sidecars.chain(
+            template
+                .init_containers()
+                .filter(is_sidecar)
+                .map(|container| ("initContainers", container)),
+        ) {
             let name = format!("container {}", sidecar.name().unwrap_or_default());
             if sidecar.literal_env().any(|(name, value)| looks_secret(name, value)) {
                 self.omit(&name, "one of its variables looks secret. Read it from a Secret, and add the container to `pod.patch`");
                 continue;
             }
-            let volumes =
-                self.volumes_of(|volume| sidecar.mounts().any(|it| it.name() == Some(volume)));
+            let volumes = self
+                .volumes_of(|volume| sidecar.mounts().any(|mount| mount.name() == Some(volume)));
             let mut fields = sidecar.0.as_object().cloned().unwrap_or_default();
             fields.retain(|name, value| {
                 *value != json!({})

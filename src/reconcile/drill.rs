@@ -2,8 +2,6 @@
 //!
 //! Each part is an ordinary plan. The user approves the first one, which shows what the drill creates.
 
-use crate::inventory::history::CommandKind;
-use crate::plan::operation::Operation;
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,6 +11,8 @@ use super::journal::RunJournal;
 use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use crate::backup::task::BackupResult;
 use crate::backup::{cache, scratch};
+use crate::inventory::history::CommandKind;
+use crate::plan::operation::Operation;
 use crate::plan::{Plan, PlanPurpose};
 use crate::stack::{BackupRequest, BackupSpec, Cluster, Stack};
 use crate::survey::{

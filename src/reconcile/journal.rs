@@ -1,13 +1,12 @@
 //! Records a run in the stack's history and as Kubernetes Events, and finds the runs that may still be finished.
 
-use crate::inventory::history::CommandKind;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{ReconcileEnd, Reconciler};
 use crate::inventory::control::Control;
-use crate::inventory::history::{History, RunEntry, RunResult};
+use crate::inventory::history::{CommandKind, History, RunEntry, RunResult};
 use crate::plan::{Plan, saved};
 use crate::stack::{Repair, Stack};
 use crate::wording::{count, seconds};

@@ -1,6 +1,5 @@
 //! Resumes an apply whose plan became stale. The new plan runs without a prompt if it does nothing beyond the approved plan.
 
-use crate::plan::operation::Operation;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,6 +10,7 @@ use crate::apply::{
     ApplyOutcome, StepOutcome, Supervisor, {self},
 };
 use crate::observed::ReadScope;
+use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;
 use crate::plan::step::{Action, Step, StepId};
 use crate::plan::{Plan, Refusal};

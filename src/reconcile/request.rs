@@ -1,9 +1,9 @@
 //! A request to reconcile a stack, and its plans.
 
-use crate::plan::operation::Operation;
 use std::collections::BTreeMap;
 
 use crate::plan::invocation::Invocation;
+use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;
 use crate::plan::step::{GroupSelector, Step};
 use crate::plan::{Plan, PlanPurpose};

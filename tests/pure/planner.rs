@@ -79,7 +79,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tsinfra::plan::operation::Operation;
 
 use monitored::MonitoredWorld;
 use proptest::prelude::ProptestConfig;
@@ -92,6 +91,7 @@ use tsinfra::apply::{
 use tsinfra::k8s::object::{Kind, LABEL_STACK, Labels, ObjectKey};
 use tsinfra::language::ReadContext;
 use tsinfra::language::modules::no_fetch;
+use tsinfra::plan::operation::Operation;
 use tsinfra::plan::{Plan, PlanPurpose};
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Stack;

@@ -1,24 +1,24 @@
 //! Drives `reconcile` on the sandbox, without a terminal.
 #![allow(clippy::unwrap_used, reason = "a failed setup fails the test")]
 
-use crate::planner::block_on;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tsinfra::plan::operation::Operation;
-use tsinfra::survey::requested;
 
 use tsinfra::language;
 use tsinfra::plan::Plan;
 use tsinfra::plan::invocation::Invocation;
+use tsinfra::plan::operation::Operation;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::Action;
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use tsinfra::sandbox::{Prerequisites, Sandbox};
 use tsinfra::stack::Stack;
-use tsinfra::survey::PlanRequest;
+use tsinfra::survey::{PlanRequest, requested};
 use tsinfra::world::StepOutput;
+
+use crate::planner::block_on;
 
 const SECOND_DATABASE: &str = "\n[cluster.power.database.second]\nreplica = 3\n";
 

@@ -5,12 +5,12 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
-use tsinfra::plan::operation::Operation;
 
 use tsinfra::apply::event::StepEventKind;
 use tsinfra::backup::catalog::{BackupSummary, Catalog, ResticSnapshot};
 use tsinfra::backup::scratch;
 use tsinfra::k8s::object::{Kind, ObjectKey};
+use tsinfra::plan::operation::Operation;
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::drill::DrillRequest;
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};

@@ -3,11 +3,11 @@
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
-use tsinfra::plan::operation::Operation;
 
 use tsinfra::apply::lock_guard::LockRequest;
 use tsinfra::apply::{self};
 use tsinfra::plan::PlanPurpose;
+use tsinfra::plan::operation::Operation;
 use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::matrix::{
     TrialOperation, {self},

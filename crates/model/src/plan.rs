@@ -22,7 +22,6 @@ pub mod snapshot;
 pub mod selection;
 pub mod step;
 
-use crate::inventory::history::CommandKind;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +40,7 @@ use serde_json::Value;
 use step::{Action, Expect, Risk, Step, StepId, Until};
 
 use crate::inventory::Inventory;
+use crate::inventory::history::CommandKind;
 use crate::k8s::object::ObjectKey;
 use crate::observed::DatabaseScope;
 use crate::sealed::Format;

@@ -13,7 +13,6 @@ pub mod state;
 pub mod steps;
 pub mod phases;
 
-use crate::planner::findings::NoteObjects;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::selection::{ObjectOwners, PlanSelection, Selection};
@@ -25,6 +24,7 @@ use crate::desired::{Desired, interference_warnings};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions;
 use crate::planner::facts::objects::{differences, parts};
+use crate::planner::findings::NoteObjects;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{releases, replication, setting_changes};
 use crate::planner::rules::maintenance::stopped_clusters;

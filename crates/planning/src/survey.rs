@@ -10,7 +10,6 @@ pub mod requested;
 mod takeover;
 
 use std::collections::{BTreeMap, BTreeSet};
-use tsinfra_model::plan::operation::Operation;
 
 use db_engine::drivers::driver;
 use db_engine::engine::{Login, Topology};
@@ -18,6 +17,7 @@ use futures_util::{StreamExt, stream};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::{DatabaseScope, DatabaseView, Observed, ReadScope};
 use tsinfra_model::plan::graph::DependencyCycle;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::{PartialDestroyError, Selection, UnknownAddress};
 use tsinfra_model::plan::{Connection, MembershipSnapshot, Plan, PlanBasis, PlanPurpose};
 use tsinfra_model::stack::{Stack, Target};

@@ -1,26 +1,23 @@
 //! `tsinfra apply`: applies a stack file or a saved plan.
 
-use crate::plan::operation::Operation;
-use crate::reconcile::{ReconcileEnd, ReconcileRequest};
 use std::path::PathBuf;
+use std::str::FromStr;
 
 use clap::Args;
 
 use crate::apply::ApplyOutcome;
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source::{
-    StackOrPlan, StackSource, {self},
-};
+use crate::cli::input::source::{self, StackOrPlan, StackSource};
 use crate::cli::input::stale_sources;
-use crate::cli::options::{
-    ConsentOptions, LockOptions, RunOptions, SelectionOptions, TargetOptions,
-};
-use crate::cli::output::screen::Screen;
-use crate::cli::terminal::Terminal;
+use crate::cli::options::{ConsentOptions, LockOptions, RunOptions, SelectionOptions};
+use crate::cli::terminal::{Reconciled, Terminal};
+use crate::cli::worlds::AccessMode;
 use crate::cli::{planning, worlds};
 use crate::plan::Plan;
+use crate::plan::operation::Operation;
 use crate::plan::policy::{Policy, StepKind};
-use crate::reconcile::{RunLimits, SavedApplyError, journal};
+use crate::reconcile::{ReconcileEnd, ReconcileRequest, RunLimits, SavedApplyError, journal};
 use crate::render;
 use crate::stack::{MaintenanceWindow, Repair};
 use crate::world::World;
@@ -68,7 +65,7 @@ pub(crate) struct ApplyOptions {
     pub(crate) allow: Vec<StepKind>,
     /// Start a restart or a data move only if it is expected to finish in this window: "[DAYS] FROM-TO ZONE", or
     /// `stack` for the stack's `unattended.window`
-    #[arg(long, value_name = "WINDOW", value_parser = window)]
+    #[arg(long, value_name = "WINDOW")]
     pub(crate) window: Option<WindowChoice>,
     /// Only update the stack's state to match the live objects
     #[arg(long, conflicts_with_all = ["addresses", "targets", "excludes"])]
@@ -93,28 +90,42 @@ pub(crate) enum WindowChoice {
     Given(MaintenanceWindow),
 }
 
-fn window(text: &str) -> Result<WindowChoice, String> {
-    if text == "stack" {
-        Ok(WindowChoice::FromStack)
-    } else {
-        text.parse().map(WindowChoice::Given)
+impl WindowChoice {
+    /// Returns the window. `source` is `None` for a saved plan.
+    fn resolve(&self, source: Option<&StackSource>) -> Result<MaintenanceWindow, CommandError> {
+        let help = "give the window itself, such as --window \"sat 02:00-06:00 Asia/Shanghai\"";
+        match (self, source) {
+            (Self::Given(window), _) => Ok(window.clone()),
+            (Self::FromStack, Some(source)) => {
+                let window = source.stack.unattended.as_ref().and_then(|runs| runs.window.clone());
+                let message = "`--window stack` requires `unattended.window` in the stack";
+                window.ok_or_else(|| CommandError::new(message, help))
+            }
+            (Self::FromStack, None) => {
+                Err(CommandError::new("`--window stack` does not work with a saved plan", help))
+            }
+        }
+    }
+}
+
+impl FromStr for WindowChoice {
+    type Err = <MaintenanceWindow as FromStr>::Err;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text == "stack" { Ok(Self::FromStack) } else { text.parse().map(Self::Given) }
     }
 }
 
 /// Applies a stack file or a saved plan.
-pub(crate) fn run(
-    options: &ApplyOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &ApplyOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let ApplyOptions { auto_approve, full, json, lock, .. } = *options;
-    let input = source::read_stack_or_plan(&options.file, target)?;
-    let limits = &limits(options, &input, screen)?;
+    let input = source::read_stack_or_plan(&options.file, &env.target)?;
+    let limits = &limits(options, &input, env)?;
     let run = RunOptions { auto_approve: auto_approve || limits.policy.is_some(), json, lock };
-    let terminal = Terminal { options: &run, full, limits, screen };
+    let terminal = Terminal { options: &run, full, limits, env };
     match input {
         StackOrPlan::Stack(source) => apply_stack(options, &source, terminal),
-        StackOrPlan::Plan(plan) => apply_saved_plan(options, target, &plan, terminal),
+        StackOrPlan::Plan(plan) => apply_saved_plan(options, &plan, terminal),
     }
 }
 
@@ -122,37 +133,24 @@ pub(crate) fn run(
 fn limits(
     options: &ApplyOptions,
     input: &StackOrPlan,
-    screen: &Screen,
+    env: &CommandEnv,
 ) -> Result<RunLimits, CommandError> {
     let source = if let StackOrPlan::Stack(source) = input { Some(&**source) } else { None };
-    let window = options.window.clone().map(|choice| match choice {
-        WindowChoice::Given(window) => Ok(window),
-        WindowChoice::FromStack => {
-            source.and_then(|it| it.stack.unattended.as_ref()?.window.clone()).ok_or_else(|| {
-                CommandError::new(
-                    match source {
-                        Some(_) => "`--window stack` requires `unattended.window` in the stack",
-                        None => "`--window stack` does not work with a saved plan",
-                    },
-                    "give the window itself, such as --window \"sat 02:00-06:00 Asia/Shanghai\"",
-                )
-            })
-        }
-    });
     let mut policy =
         Policy { allow: options.allow.iter().copied().collect(), unfinished: Vec::new() };
     if let Some(StackSource { stack, digest, .. }) =
         source.filter(|_| policy.allow.contains(&StepKind::Repair(Repair::FinishApproved)))
     {
-        let world = worlds::for_stack(stack, worlds::AccessMode::ReadOnly, screen)?;
+        let world = env.open(stack, AccessMode::ReadOnly)?;
         let records =
             StackRecords { world: &world, namespace: &stack.namespace, stack: &stack.name };
         let read =
             planning::runtime()?.block_on(journal::unfinished_plans(records, (stack, digest)));
         policy.unfinished = read.map_err(CommandError::without_help)?;
     }
-    let policy = Some(policy).filter(|it| !it.allow.is_empty());
-    Ok(RunLimits { policy, window: window.transpose()?, ..RunLimits::default() })
+    let window = options.window.as_ref().map(|choice| choice.resolve(source)).transpose()?;
+    let policy = Some(policy).filter(|policy| !policy.allow.is_empty());
+    Ok(RunLimits { policy, window, ..RunLimits::default() })
 }
 
 fn apply_stack(
@@ -169,10 +167,11 @@ fn apply_stack(
             let stack = source.stack.with_original_names(&plan.names);
             // The apply has succeeded, so a failed read only omits the assigned ports.
             let observed = world.observe(&render::clients::scope(&stack)).await.unwrap_or_default();
-            terminal.screen.print(&render::clients::summary(&stack, &observed, &source.invocation));
+            let summary = render::clients::summary(&stack, &observed, &source.invocation);
+            terminal.env.screen.print(&summary);
         }
     };
-    let (plan, exit) = terminal.reconcile_with(source, async |reconciler| {
+    let Reconciled { plan, exit } = terminal.reconcile_with(source, async |reconciler| {
         let (plan, end) = reconciler.run(&request).await?;
         if end == ReconcileEnd::Complete {
             print_summary(reconciler.world, &plan).await;
@@ -189,11 +188,10 @@ fn idle_exit_code(plan: &Plan) -> Exit {
 
 fn apply_saved_plan(
     options: &ApplyOptions,
-    target: &TargetOptions,
     plan: &Plan,
     terminal: Terminal<'_>,
 ) -> Result<Exit, CommandError> {
-    let screen = terminal.screen;
+    let CommandEnv { target, screen } = terminal.env;
     if target.sandbox || target.context.is_some() || target.namespace.is_some() {
         return Err(CommandError::new(
             "cannot change the target of a saved plan",
@@ -227,9 +225,9 @@ fn apply_saved_plan(
     if !plan.refusals.is_empty() {
         return Ok(Exit::Refused);
     }
-    if let (Err(CommandError::Other { message: what, .. }), true) = (&sources_check, options.json) {
-        screen.json_line(&render::json::diagnostic(what));
-        let outcome = ApplyOutcome { stale: Some(what.clone()), ..ApplyOutcome::default() };
+    if let (Err(CommandError::Other { message, .. }), true) = (&sources_check, options.json) {
+        screen.json_line(&render::json::diagnostic(message));
+        let outcome = ApplyOutcome { stale: Some(message.clone()), ..ApplyOutcome::default() };
         screen.json_line(&render::json::outcome_message(plan, &outcome, false, plan.steps.len()));
         return Ok(Exit::Halted);
     }
@@ -240,20 +238,14 @@ fn apply_saved_plan(
     {
         *kubeconfig = Some(file.display().to_string());
     }
-    let world = worlds::open(&connection, None, worlds::AccessMode::Write, screen)?;
+    let world = worlds::open(&connection, None, AccessMode::Write, screen)?;
     if world.target() != plan.basis.target {
-        return Err(CommandError::Other {
-            message: format!(
-                "the plan was created for {}, but the kubeconfig points to {}",
-                plan.basis.target,
-                world.target()
-            ),
-            help: Some(
-                "use the kubeconfig that the plan was created with, or create a new plan"
-                    .to_owned(),
-            ),
-            exit_code: Exit::Halted,
-        });
+        let (planned, current) = (&plan.basis.target, world.target());
+        let error = CommandError::new(
+            format!("the plan was created for {planned}, but the kubeconfig points to {current}"),
+            "use the kubeconfig that the plan was created with, or create a new plan",
+        );
+        return Err(error.with_exit_code(Exit::Halted));
     }
     let exit = terminal.drive(&world, async |reconciler| reconciler.run_saved(plan).await)?;
     let exit = Exit::from(exit.map_err(|error| saved_plan_failure(plan, error))?);
@@ -261,14 +253,15 @@ fn apply_saved_plan(
 }
 
 fn saved_plan_failure(plan: &Plan, error: SavedApplyError) -> CommandError {
-    let message = error.to_string();
-    let (help, exit_code) = match error {
-        SavedApplyError::Read(_) => (None, Exit::Error),
+    match &error {
+        SavedApplyError::Read(_) => CommandError::without_help(error),
         SavedApplyError::Stale(_) => {
             let command = plan.effective_invocation().command("plan STACK");
-            (Some(format!("run `{command}` to create a new plan")), Exit::Halted)
+            let help = format!("run `{command}` to create a new plan");
+            CommandError::new(error, help).with_exit_code(Exit::Halted)
         }
-        SavedApplyError::Forbidden(refusal) => (Some(refusal.help), Exit::Refused),
-    };
-    CommandError::Other { message, help, exit_code }
+        SavedApplyError::Forbidden(refusal) => {
+            CommandError::new(&error, &refusal.help).with_exit_code(Exit::Refused)
+        }
+    }
 }

@@ -1,26 +1,26 @@
 //! `tsinfra backup`, `backups` and `drill`.
 
-use crate::plan::operation::Operation;
 use std::cell::RefCell;
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Map, Value, json};
 
 use crate::backup::cache;
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{ConsentOptions, LockOptions, RunOptions, StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::options::{ConsentOptions, LockOptions, RunOptions, StackArgument};
+use crate::cli::planning;
 use crate::cli::terminal::Terminal;
-use crate::cli::{planning, worlds};
-use crate::language::is_dns_label;
+use crate::cli::value_parsers::backup_id;
+use crate::cli::worlds::AccessMode;
+use crate::plan::operation::Operation;
 use crate::reconcile::drill::{DrillError, DrillRequest};
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, Reconciler};
+use crate::render::json::FORMAT_VERSION;
 use crate::stack::nearest::nearest;
 use crate::stack::{BackupRequest, BackupSpec, Stack};
-use crate::survey::{
-    StackSurvey, {self},
-};
+use crate::survey::{self, StackSurvey};
 use crate::wording::escape_untrusted;
 use crate::{render, wording};
 
@@ -93,12 +93,6 @@ pub(crate) struct DrillOptions {
     pub(crate) consent: ConsentOptions,
 }
 
-pub(super) fn backup_id(text: &str) -> Result<String, String> {
-    is_dns_label(text)
-        .then(|| text.to_owned())
-        .ok_or_else(|| "use an ID that `tsinfra backups` lists".to_owned())
-}
-
 /// Returns the backup with this name or address, or all backups.
 pub(super) fn select<'a>(
     stack: &'a Stack,
@@ -110,10 +104,10 @@ pub(super) fn select<'a>(
             "add a `[backup.NAME]` table. `tsinfra explain backup` lists its keys",
         ));
     }
-    let Some(name) = name.map(|it| it.trim_start_matches("backup.")) else {
+    let Some(name) = name.map(|name| name.trim_start_matches("backup.")) else {
         return Ok(stack.backups.values().collect());
     };
-    stack.backups.get(name).map(|it| vec![it]).ok_or_else(|| {
+    stack.backups.get(name).map(|backup| vec![backup]).ok_or_else(|| {
         let names: Vec<&str> = stack.backups.keys().map(String::as_str).collect();
         let help = match nearest(name, names.iter().copied()) {
             Some(near) => format!("did you mean `{near}`?"),
@@ -124,17 +118,12 @@ pub(super) fn select<'a>(
 }
 
 fn names(backups: &[&BackupSpec]) -> Vec<String> {
-    backups.iter().map(|it| it.name.clone()).collect()
+    backups.iter().map(|backup| backup.name.clone()).collect()
 }
 
-pub(crate) fn backup(
-    options: &BackupOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let terminal = Terminal::new(&options.run, screen);
-    terminal.require_approval_for_json()?;
-    let source = source::stack(&options.stack.stack, target)?;
+pub(crate) fn backup(options: &BackupOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let terminal = Terminal::new(&options.run, env);
+    let source = terminal.read_stack(&options.stack.stack)?;
     let names = names(&select(&source.stack, options.name.as_deref())?);
     let command = if options.name.is_some() {
         format!("backup STACK {}", names.concat())
@@ -142,17 +131,13 @@ pub(crate) fn backup(
         "backup STACK".to_owned()
     };
     let operation = Operation::Backup { command, request: BackupRequest::Create(names) };
-    Ok(terminal.reconcile(&source, &planning::request(&source, operation, &[]))?.1)
+    Ok(terminal.reconcile(&source, &planning::request(&source, operation, &[]))?.exit)
 }
 
-pub(crate) fn list(
-    options: &ListOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let source = source::stack(&options.stack.stack, target)?;
+pub(crate) fn list(options: &ListOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let source = env.read_stack(&options.stack.stack)?;
     let names = names(&select(&source.stack, options.name.as_deref())?);
-    let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?;
+    let world = env.open(&source.stack, AccessMode::Write)?;
     let (request, causes) = (BackupRequest::List(names.clone()), RefCell::new(Vec::new()));
     let request = planning::request(
         &source,
@@ -163,15 +148,12 @@ pub(crate) fn list(
     let run = RunOptions {
         auto_approve: true,
         json: options.json,
-        lock: LockOptions { patience: Default::default() },
+        lock: LockOptions { timeout: Duration::ZERO },
     };
     let StackSurvey { stack, observed, .. } =
-        Terminal::new(&run, screen).drive(&world, async |reconciler| {
-            let end = Reconciler { on_event: &on_event, ..reconciler }
-                .run(&request)
-                .await
-                .map_err(|it| planning::failure(&source, it))?
-                .1;
+        Terminal::new(&run, env).drive(&world, async |reconciler| {
+            let result = Reconciler { on_event: &on_event, ..reconciler }.run(&request).await;
+            let (_, end) = result.map_err(|error| planning::failure(&source, error))?;
             match end {
                 ReconcileEnd::Complete => Ok(survey::observe(&world, &source.stack, |_| ()).await?),
                 _ => Err(CommandError::without_help(format!(
@@ -180,47 +162,35 @@ pub(crate) fn list(
                 ))),
             }
         })??;
-    let selected = stack.backups.values().filter(|it| names.contains(&it.name));
+    let selected = stack.backups.values().filter(|backup| names.contains(&backup.name));
     if options.json {
-        let entry = |it: &BackupSpec| {
-            (
-                it.name.clone(),
-                cache::read(&stack, &observed, it)
-                    .iter()
-                    .map(render::backups::summary_json)
-                    .collect(),
-            )
+        let entry = |backup: &BackupSpec| {
+            let summaries = cache::read(&stack, &observed, backup);
+            (backup.name.clone(), summaries.iter().map(render::backups::summary_json).collect())
         };
-        screen.json_pretty(&json!({ "format_version": render::json::FORMAT_VERSION, "backups": selected.map(entry).collect::<Map<String, Value>>() }));
+        let backups: Map<String, Value> = selected.map(entry).collect();
+        env.screen.json_pretty(&json!({ "format_version": FORMAT_VERSION, "backups": backups }));
     } else {
-        screen.print(
-            &selected
-                .map(|it| render::backups::table(&stack, &observed, it))
-                .collect::<Vec<_>>()
-                .join("\n"),
-        );
+        let tables = selected.map(|backup| render::backups::table(&stack, &observed, backup));
+        env.screen.print(&tables.collect::<Vec<_>>().join("\n"));
     }
     Ok(Exit::Success)
 }
 
-pub(crate) fn drill(
-    options: &DrillOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn drill(options: &DrillOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let screen = &env.screen;
     let (shared, json) = (&options.shared, options.shared.run.json);
-    let terminal = Terminal::new(&shared.run, screen);
-    terminal.require_approval_for_json()?;
-    let source = source::stack(&shared.stack.stack, target)?;
+    let terminal = Terminal::new(&shared.run, env);
+    let source = terminal.read_stack(&shared.stack.stack)?;
     let backups = select(&source.stack, shared.name.as_deref())?;
-    let id = options.at.clone().filter(|it| it != "latest");
+    let id = options.at.clone().filter(|id| id != "latest");
     if id.is_some() && backups.len() > 1 {
         return Err(CommandError::new(
             "--at needs the name of a backup",
             "add the NAME of a `[backup.NAME]` after the stack file",
         ));
     }
-    let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?;
+    let world = env.open(&source.stack, AccessMode::Write)?;
     let original = planning::request(&source, Operation::Apply, &options.consent.addresses);
     for backup in backups {
         let announce = |part: &str| {
@@ -244,16 +214,17 @@ pub(crate) fn drill(
         let end = end.map_err(|error| match error {
             DrillError::Plan(error) => planning::failure(&source, error),
             DrillError::NoBackup(_) => CommandError::new(
-                error.to_string(),
+                error,
                 "`tsinfra backups` lists the backups, and `tsinfra backup` takes one",
             ),
             DrillError::NoDrillPath(_) => CommandError::new(
-                error.to_string(),
+                error,
                 format!("set `drill_path` in `[{}]` to a directory on the nodes", backup.address()),
             ),
         })?;
         if end != ReconcileEnd::Complete {
-            let cause = causes.take().into_iter().take(1).map(|it| format!(" The cause: {it}"));
+            let cause =
+                causes.take().into_iter().take(1).map(|cause| format!(" The cause: {cause}"));
             screen.note(&format!(
                 "The drill of {} has failed, so the backup is not recorded as verified.{}",
                 backup.address(),

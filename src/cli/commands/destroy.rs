@@ -1,14 +1,14 @@
 //! `tsinfra destroy`: deletes the objects that a stack manages.
 
-use crate::plan::operation::Operation;
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::options::{
-    ConsentOptions, LockOptions, RunOptions, SelectionOptions, StackArgument, TargetOptions,
+    ConsentOptions, LockOptions, RunOptions, SelectionOptions, StackArgument,
 };
-use crate::cli::output::screen::Screen;
 use crate::cli::terminal::Terminal;
+use crate::plan::operation::Operation;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -47,17 +47,12 @@ pub(crate) struct DestroyOptions {
 }
 
 /// Destroys a stack after the user confirms by typing its name.
-pub(crate) fn run(
-    options: &DestroyOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &DestroyOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let DestroyOptions { auto_approve, json, lock, .. } = *options;
     let (file, consents) = (&options.stack.stack, &options.consent.addresses);
 
-    Terminal::new(&RunOptions { auto_approve, json, lock }, screen).reconcile_selection(
+    Terminal::new(&RunOptions { auto_approve, json, lock }, env).reconcile_selection(
         file,
-        target,
         Operation::Destroy,
         consents,
         options.selection.to_selection(),

@@ -1,22 +1,23 @@
 //! `tsinfra eject`: writes plain manifests, and releases every object of a stack.
 
-use crate::plan::operation::Operation;
 use std::cell::Cell;
+use std::error::Error;
 use std::fs;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{RunOptions, StackArgument, TargetOptions};
+use crate::cli::options::{RunOptions, StackArgument};
 use crate::cli::output::atomic_file;
-use crate::cli::output::screen::Screen;
+use crate::cli::planning;
 use crate::cli::terminal::Terminal;
-use crate::cli::{planning, worlds};
+use crate::cli::worlds::AccessMode;
 use crate::plan::Plan;
 use crate::plan::invocation::quoted;
+use crate::plan::operation::Operation;
 use crate::reconcile::Reconciler;
 use crate::wording::count;
 use crate::{render, survey};
@@ -50,53 +51,44 @@ const ADVICE: &str = "\
 # Before you lower `replicas`, remove the member from the database. Otherwise its data is lost.
 ";
 
-pub(crate) fn run(
-    options: &EjectOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let terminal = Terminal::new(&options.run, screen);
-    terminal.require_approval_for_json()?;
-    let source = source::stack(&options.stack.stack, target)?;
+pub(crate) fn run(options: &EjectOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let terminal = Terminal::new(&options.run, env);
+    let source = terminal.read_stack(&options.stack.stack)?;
     let (name, namespace) = (&source.stack.name, &source.stack.namespace);
     let path = options.out.clone().unwrap_or_else(|| format!("{name}.yaml").into());
     let header = format!("# Ejected from the tsinfra stack `{name}` in namespace `{namespace}`.\n");
     let file = destination(&path, &header)?;
-    let world = worlds::for_stack(&source.stack, worlds::AccessMode::Write, screen)?;
+    let world = env.open(&source.stack, AccessMode::Write)?;
     let command =
-        options.out.as_ref().map(|it| format!(" --out {}", quoted(&it.to_string_lossy())));
+        options.out.as_ref().map(|out| format!(" --out {}", quoted(&out.to_string_lossy())));
     let command = format!("eject STACK{}", command.unwrap_or_default());
     let request = planning::request(&source, Operation::Eject { command }, &[]);
     terminal.drive(&world, async |reconciler| {
         let survey =
             survey::observe_for_plan(&world, &source.stack, &request.planning.operation).await?;
         let manifests = render::manifests::plain(&survey);
-        let unwritten = Cell::new(None);
+        let write_manifests = || -> Result<(), Box<dyn Error>> {
+            let yaml = serde_saphyr::to_string_multiple(&manifests)?;
+            atomic_file::replace(&file, format!("{header}{ADVICE}{yaml}").as_bytes(), None)?;
+            let written = count(manifests.len(), "manifest");
+            env.screen.note(&format!("Wrote {written} to {}.", path.display()));
+            Ok(())
+        };
+        let write_error = Cell::new(None);
         // The file is written before anything is released, so a failure leaves the stack managed.
         let approve = |plan: &Plan| {
-            let write = || {
-                let yaml =
-                    serde_saphyr::to_string_multiple(&manifests).map_err(|it| it.to_string())?;
-                let text = format!("{header}{ADVICE}{yaml}");
-                atomic_file::replace(&file, text.as_bytes(), None).map_err(|it| it.to_string())?;
-                screen.note(&format!(
-                    "Wrote {} to {}.",
-                    count(manifests.len(), "manifest"),
-                    path.display()
-                ));
-                Ok(())
-            };
             (reconciler.approve)(plan)
-                && write().map_err(|why: String| unwritten.set(Some(why))).is_ok()
+                && write_manifests().map_err(|error| write_error.set(Some(error))).is_ok()
         };
         let result = Reconciler { approve: &approve, ..reconciler }.run(&request).await;
-        match unwritten.take() {
-            Some(why) => Err(CommandError::new(
-                format!("cannot write {}: {why}", path.display()),
+        if let Some(error) = write_error.take() {
+            return Err(CommandError::new(
+                format!("cannot write {}: {error}", path.display()),
                 "choose a different file with --out. The stack is still managed",
-            )),
-            None => Ok(result.map_err(|error| planning::failure(&source, error))?.1.into()),
+            ));
         }
+        let (_, end) = result.map_err(|error| planning::failure(&source, error))?;
+        Ok(end.into())
     })?
 }
 

@@ -1,23 +1,16 @@
 //! `tsinfra import`: writes a stack that describes a running cluster.
 
-use std::io::{
-    IsTerminal as _, {self},
-};
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::offline::init;
-use crate::cli::options::TargetOptions;
-use crate::cli::output::screen::Screen;
 use crate::cli::planning;
-use crate::cli::worlds::{
-    AccessMode, {self},
-};
-use crate::import::{
-    ImportError, ImportRequest, {self},
-};
+use crate::cli::worlds::{self, AccessMode};
+use crate::import::{self, ImportError, ImportRequest};
 use crate::plan::Connection;
 use crate::plan::invocation::quoted;
 use crate::stack::Target;
@@ -55,11 +48,8 @@ pub(crate) struct ImportOptions {
     name: Option<String>,
 }
 
-pub(crate) fn run(
-    options: &ImportOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &ImportOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let CommandEnv { target, screen } = env;
     init::refuse_existing(&options.file)?;
     let name = init::stack_name(options.name.as_deref(), &options.file)?;
     let missing = || {
@@ -72,7 +62,7 @@ pub(crate) fn run(
     if let Some(invalid) = [Some(namespace), options.cluster.as_deref()]
         .into_iter()
         .flatten()
-        .find(|it| !language::is_dns_label(it))
+        .find(|name| !language::is_dns_label(name))
     {
         return Err(CommandError::new(
             format!("invalid name `{invalid}`"),
@@ -109,8 +99,8 @@ pub(crate) fn run(
             ))
         }
         result => result,
-    };
-    let imported = imported.map_err(failure)?;
+    }?;
+
     if options.file == Path::new("-") {
         screen.print(&imported.text);
         screen.note(import::report::report(&imported, "stack.toml").trim_end());
@@ -124,31 +114,27 @@ pub(crate) fn run(
 
 fn choose(clusters: &[(String, String)]) -> Result<String, CommandError> {
     let first = clusters.first().map_or("", |(name, _)| name);
-    let question = format!("The namespace has several clusters:\n{}\nWhich one?", list(clusters));
-    init::prompt("SOURCE", (&question, first), |answer| Ok(answer.to_owned()))
+    let lines = clusters.iter().map(|(name, description)| format!("  {name}: {description}\n"));
+    let question =
+        format!("The namespace has several clusters:\n{}Which one?", lines.collect::<String>());
+    init::prompt("SOURCE", &question, first, str::parse)
 }
 
-fn list(clusters: &[(String, String)]) -> String {
-    clusters
-        .iter()
-        .map(|(name, description)| format!("  {name}: {description}"))
-        .collect::<Vec<_>>()
-        .join("\n")
-}
-
-fn failure(error: ImportError) -> CommandError {
-    match error {
-        ImportError::Read(error) => error.into(),
-        ImportError::Refused(why) => CommandError::new(why.reason, why.help),
-        ImportError::Ambiguous(clusters) => {
-            let names: Vec<String> = clusters
-                .iter()
-                .map(|(name, description)| format!("`{name}` ({description})"))
-                .collect();
-            CommandError::new(
-                format!("the namespace has several clusters: {}", names.join(", ")),
-                "add one of these names after the file name",
-            )
+impl From<ImportError> for CommandError {
+    fn from(error: ImportError) -> Self {
+        match error {
+            ImportError::Read(error) => error.into(),
+            ImportError::Refused(why) => Self::new(why.reason, why.help),
+            ImportError::Ambiguous(clusters) => {
+                let names: Vec<String> = clusters
+                    .iter()
+                    .map(|(name, description)| format!("`{name}` ({description})"))
+                    .collect();
+                Self::new(
+                    format!("the namespace has several clusters: {}", names.join(", ")),
+                    "add one of these names after the file name",
+                )
+            }
         }
     }
 }

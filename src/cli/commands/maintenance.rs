@@ -1,17 +1,16 @@
 //! `tsinfra stop`, `start` and `vacate`: planned maintenance of clusters and Kubernetes nodes.
 
-use crate::plan::Plan;
-use crate::stack::Stack;
-use crate::survey::requested;
-use crate::world::World;
 use std::path::PathBuf;
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::options::{ConsentOptions, RunOptions, StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
-use crate::cli::terminal::Terminal;
+use crate::cli::options::{ConsentOptions, RunOptions, StackArgument};
+use crate::cli::terminal::{Reconciled, Terminal};
+use crate::stack::Stack;
+use crate::survey::requested;
+use crate::world::World;
 
 pub(crate) const STOP_EXAMPLES: &str = "\
 Examples:
@@ -87,52 +86,30 @@ pub(crate) struct StopOptions {
     consent: ConsentOptions,
 }
 
-pub(crate) fn stop(
-    options: &StopOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn stop(options: &StopOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let StartOptions { stack, address, run } = &options.shared;
     let resolve = async |_: &dyn World, stack: &Stack| requested::stop(stack, address.as_deref());
-    let (plan, exit) = Terminal::new(run, screen).reconcile_resolved(
-        &stack.stack,
-        target,
-        &options.consent.addresses,
-        resolve,
-    )?;
-    Ok(exit_code(&plan, exit))
+    Terminal::new(run, env)
+        .reconcile_resolved(&stack.stack, &options.consent.addresses, resolve)
+        .map(exit_code)
 }
 
-pub(crate) fn start(
-    options: &StartOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn start(options: &StartOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let StartOptions { stack, address, run } = options;
     let resolve = async |_: &dyn World, stack: &Stack| requested::start(stack, address.as_deref());
-    let (plan, exit) =
-        Terminal::new(run, screen).reconcile_resolved(&stack.stack, target, &[], resolve)?;
-    Ok(exit_code(&plan, exit))
+
+    Terminal::new(run, env).reconcile_resolved(&stack.stack, &[], resolve).map(exit_code)
 }
 
-pub(crate) fn vacate(
-    options: &VacateOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn vacate(options: &VacateOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let VacateOptions { stack, node, consent, run } = options;
     let resolve =
         async |world: &dyn World, stack: &Stack| requested::vacate(world, stack, node).await;
-    let (plan, exit) = Terminal::new(run, screen).reconcile_resolved(
-        stack,
-        target,
-        &consent.addresses,
-        resolve,
-    )?;
-    Ok(exit_code(&plan, exit))
+    Terminal::new(run, env).reconcile_resolved(stack, &consent.addresses, resolve).map(exit_code)
 }
 
 /// Members that stay down make the command fail.
-fn exit_code(plan: &Plan, exit: Exit) -> Exit {
+fn exit_code(reconciled: Reconciled) -> Exit {
+    let Reconciled { plan, exit } = reconciled;
     if exit == Exit::Success && !plan.missing.is_empty() { Exit::TimedOut } else { exit }
 }

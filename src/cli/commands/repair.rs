@@ -1,14 +1,14 @@
 //! `tsinfra repair`: restores rows that a replica is missing after an unclean stop.
 
+use clap::Args;
+
+use crate::cli::command_env::CommandEnv;
+use crate::cli::exit::{CommandError, Exit};
+use crate::cli::options::{RunOptions, StackArgument};
+use crate::cli::terminal::Terminal;
 use crate::stack::Stack;
 use crate::survey::requested;
 use crate::world::World;
-use clap::Args;
-
-use crate::cli::exit::{CommandError, Exit};
-use crate::cli::options::{RunOptions, StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
-use crate::cli::terminal::Terminal;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -38,15 +38,11 @@ pub(crate) struct RepairOptions {
 }
 
 /// Shows the plan of the repair, and applies it after approval.
-pub(crate) fn run(
-    options: &RepairOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &RepairOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let resolve = async |world: &dyn World, stack: &Stack| {
         requested::repair(world, stack, options.member.as_deref()).await
     };
-    Ok(Terminal::new(&options.run, screen)
-        .reconcile_resolved(&options.stack.stack, target, &[], resolve)?
-        .1)
+    Ok(Terminal::new(&options.run, env)
+        .reconcile_resolved(&options.stack.stack, &[], resolve)?
+        .exit)
 }

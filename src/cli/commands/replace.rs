@@ -1,16 +1,16 @@
 //! `tsinfra replace`: replaces a member whose node or disk has permanently failed.
 
-use crate::stack::Stack;
-use crate::survey::requested;
-use crate::world::World;
 use std::path::PathBuf;
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::options::{ConsentOptions, RunOptions, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::options::{ConsentOptions, RunOptions};
 use crate::cli::terminal::Terminal;
+use crate::stack::Stack;
+use crate::survey::requested;
+use crate::world::World;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -52,13 +52,9 @@ pub(crate) struct ReplaceOptions {
 }
 
 /// Shows the plan of the replacement, and applies it after approval.
-pub(crate) fn run(
-    options: &ReplaceOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &ReplaceOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let ReplaceOptions { stack, member, consent, run } = options;
     let resolve =
         async |world: &dyn World, stack: &Stack| requested::replace(world, stack, member).await;
-    Ok(Terminal::new(run, screen).reconcile_resolved(stack, target, &consent.addresses, resolve)?.1)
+    Ok(Terminal::new(run, env).reconcile_resolved(stack, &consent.addresses, resolve)?.exit)
 }

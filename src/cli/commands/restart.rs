@@ -1,14 +1,14 @@
 //! `tsinfra restart`: a rolling restart.
 
+use clap::Args;
+
+use crate::cli::command_env::CommandEnv;
+use crate::cli::exit::{CommandError, Exit};
+use crate::cli::options::{RunOptions, StackArgument};
+use crate::cli::terminal::Terminal;
 use crate::stack::Stack;
 use crate::survey::requested;
 use crate::world::World;
-use clap::Args;
-
-use crate::cli::exit::{CommandError, Exit};
-use crate::cli::options::{RunOptions, StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
-use crate::cli::terminal::Terminal;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -41,15 +41,11 @@ pub(crate) struct RestartOptions {
 }
 
 /// Shows the plan of the restart, and applies it after approval.
-pub(crate) fn run(
-    options: &RestartOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &RestartOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
     let resolve = async |world: &dyn World, stack: &Stack| {
         requested::restart(world, stack, options.address.as_deref()).await
     };
-    Ok(Terminal::new(&options.run, screen)
-        .reconcile_resolved(&options.stack.stack, target, &[], resolve)?
-        .1)
+    Ok(Terminal::new(&options.run, env)
+        .reconcile_resolved(&options.stack.stack, &[], resolve)?
+        .exit)
 }

@@ -1,20 +1,17 @@
 //! `tsinfra restore`: restores one database, or a time range of it, beside the live data.
 
-use crate::cli::planning;
-use crate::plan::operation::Operation;
 use clap::Args;
-use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
 
-use super::backup::{backup_id, select};
+use super::backup::select;
 use crate::backup::format_time;
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{ConsentOptions, RunOptions, TargetOptions};
-use crate::cli::output::screen::Screen;
-use crate::cli::select_cluster;
+use crate::cli::options::{ConsentOptions, RunOptions};
 use crate::cli::terminal::Terminal;
+use crate::cli::value_parsers::{backup_id, database_name, time};
+use crate::cli::{planning, select_cluster};
 use crate::plan::invocation::quoted;
+use crate::plan::operation::Operation;
 use crate::stack::{BackupRequest, BackupSpec, DatabaseRestore, Stack};
 use crate::wording::summarize_names;
 
@@ -63,32 +60,8 @@ pub(crate) struct RestoreOptions {
     pub(crate) consent: ConsentOptions,
 }
 
-/// The longest database name of any engine.
-const NAME_MAX: usize = 256;
-
-fn database_name(text: &str) -> Result<String, String> {
-    let is_valid = (1..=NAME_MAX).contains(&text.len()) && !text.contains(char::is_control);
-    is_valid
-        .then(|| text.to_owned())
-        .ok_or_else(|| format!("use 1 to {NAME_MAX} printable characters"))
-}
-
-fn time(text: &str) -> Result<i64, String> {
-    let in_utc = || text.parse::<DateTime>().and_then(|it| TimeZone::UTC.to_timestamp(it));
-    let time = text.parse::<jiff::Timestamp>().or_else(|_| in_utc());
-    let time = time.ok().filter(|it| it.subsec_nanosecond() == 0);
-    time.map(jiff::Timestamp::as_second).ok_or_else(|| {
-        "use a date or a time in whole seconds, such as 2026-03-01 or 2026-03-01T08:00:00+08:00"
-            .to_owned()
-    })
-}
-
-pub(crate) fn run(
-    options: &RestoreOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let terminal = Terminal::new(&options.run, screen);
+pub(crate) fn run(options: &RestoreOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let terminal = Terminal::new(&options.run, env);
     terminal.require_approval_for_json()?;
     let RestoreOptions { from, to, .. } = *options;
     if from.zip(to).is_some_and(|(from, to)| from >= to) {
@@ -97,13 +70,13 @@ pub(crate) fn run(
             "set --to to a time after --from. The range excludes --to",
         ));
     }
-    let source = source::stack(&options.stack, target)?;
+    let source = env.read_stack(&options.stack)?;
     let cluster =
         select_cluster::cluster(&source.stack, Some(&options.cluster), "after the stack file")?
             .name
             .clone();
     let backup = find_backup(&source.stack, &cluster, options.backup.as_deref())?;
-    let (database, id) = (options.database.clone(), options.at.clone().filter(|it| it != "latest"));
+    let (database, id) = (options.database.clone(), options.at.clone().filter(|id| id != "latest"));
     let flags = [
         ("database", Some(database.clone())),
         ("as", options.target.clone()),
@@ -130,7 +103,7 @@ pub(crate) fn run(
     let operation = Operation::Backup { command, request };
     Ok(terminal
         .reconcile(&source, &planning::request(&source, operation, &options.consent.addresses))?
-        .1)
+        .exit)
 }
 
 fn find_backup<'a>(
@@ -140,9 +113,9 @@ fn find_backup<'a>(
 ) -> Result<&'a BackupSpec, CommandError> {
     let all = select(stack, name)?;
     let own: Vec<&BackupSpec> =
-        all.iter().copied().filter(|it| name.is_some() || it.cluster == cluster).collect();
+        all.iter().copied().filter(|backup| name.is_some() || backup.cluster == cluster).collect();
     let [backup] = own[..] else {
-        let names: Vec<&str> = all.iter().map(|it| it.name.as_str()).collect();
+        let names: Vec<&str> = all.iter().map(|backup| backup.name.as_str()).collect();
         let message = format!(
             "cluster `{cluster}` has {}",
             if own.is_empty() { "no backup" } else { "several backups" }

@@ -1,26 +1,25 @@
 //! `tsinfra status`: shows the status of each member.
 
-use crate::plan::operation::Operation;
 use clap::Args;
 
 use crate::advice::tolerance::deployment::Deployment;
 use crate::advice::tolerance::outage::AssumedOutage;
 use crate::advice::unattended::UnattendedStatus;
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{StackArgument, TargetOptions};
+use crate::cli::options::StackArgument;
 use crate::cli::output::delay::report_delays;
 use crate::cli::output::screen::Screen;
-use crate::cli::{planning, worlds};
+use crate::cli::planning;
+use crate::cli::worlds::AccessMode;
 use crate::desired::spread;
 use crate::k8s::object::Kind;
 use crate::lock::StackLock;
 use crate::observed::ReadScope;
+use crate::plan::operation::Operation;
 use crate::plan::rule::Rule;
 use crate::render::status::tolerance;
-use crate::survey::{
-    PlanRequest, StackSurvey, {self},
-};
+use crate::survey::{self, PlanRequest, StackSurvey};
 use crate::world::{ReadError, World as _};
 use crate::{advice, render};
 
@@ -59,14 +58,11 @@ pub(crate) struct StatusOptions {
 }
 
 /// Prints each member's status in Kubernetes and in the database, and the next command to run.
-pub(crate) fn run(
-    options: &StatusOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let source = source::stack(&options.stack.stack, target)?;
+pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let screen = &env.screen;
+    let source = env.read_stack(&options.stack.stack)?;
     let stack = &source.stack;
-    let world = worlds::for_stack(stack, worlds::AccessMode::ReadOnly, screen)?;
+    let world = env.open(stack, AccessMode::ReadOnly)?;
     let extend_scope = |scope: &mut ReadScope| {
         scope.events_in = Some(stack.namespace.clone());
         scope.nodes = !scope.lists.iter().any(|list| list.kind == Kind::Node);
@@ -95,20 +91,20 @@ pub(crate) fn run(
         && let Some(member) = advice.replaced_member(plan, &source.invocation)
         && let Ok(replacement) = runtime.block_on(plan_replacement(&member))
         // A missing volume is no obstacle: it can be added while the member is down.
-        && let Some(refusal) = replacement.refusals.iter().find(|it| it.rule != Rule::Volumes)
+        && let Some(refusal) = replacement.refusals.iter().find(|refusal| refusal.rule != Rule::Volumes)
     {
         advice.explain_refused_replacement(&member, refusal, &source.invocation);
     }
     let StackSurvey { stack, desired, observed, .. } = &survey;
     let runs = UnattendedStatus::find(&survey, world.now());
-    let runs_error = runs
-        .as_ref()
-        .and_then(|it| Some(format!("Unattended runs have stopped: {}.", it.as_ref().err()?)));
+    let runs_error = runs.as_ref().and_then(|found| {
+        Some(format!("Unattended runs have stopped: {}.", found.as_ref().err()?))
+    });
     let runs = runs.and_then(Result::ok);
     let next = next.or_else(|| runs.as_ref()?.next(stack, &source.invocation));
-    let crowded = spread::report::warnings(stack, desired, observed).into_iter();
-    let crowded: Vec<String> = crowded
-        .map(|it| source.invocation.expand_commands(&it.text))
+    let warnings = spread::report::warnings(stack, desired, observed).into_iter();
+    let warnings: Vec<String> = warnings
+        .map(|warning| source.invocation.expand_commands(&warning.text))
         .chain(runs_error.clone())
         .collect();
     let outage = AssumedOutage::resolve(observed, &options.without)
@@ -122,7 +118,7 @@ pub(crate) fn run(
     if options.json {
         let mut document = render::status::json(stack, desired, observed);
         if let Some(notes) = document["notes"].as_array_mut() {
-            notes.extend(crowded.into_iter().map(Into::into));
+            notes.extend(warnings.into_iter().map(Into::into));
         }
         if let Some(runs) = &runs {
             document["unattended"] = render::status::unattended::json(runs, &source.invocation);
@@ -134,9 +130,10 @@ pub(crate) fn run(
         screen.json_pretty(&document);
     } else {
         screen.print(&render::status::text(stack, desired, observed));
-        screen.print(&render::status::notes(&crowded));
-        runs.iter()
-            .for_each(|it| screen.print(&render::status::unattended::text(it, &source.invocation)));
+        screen.print(&render::status::notes(&warnings));
+        if let Some(runs) = &runs {
+            screen.print(&render::status::unattended::text(runs, &source.invocation));
+        }
         for (name, deployment) in &deployments {
             screen.print(&tolerance::outage_text(name, deployment, &outage));
         }
@@ -144,6 +141,6 @@ pub(crate) fn run(
     }
     let needs_attention = next.is_some()
         || runs_error.is_some()
-        || deployments.iter().any(|(_, it)| !outage.impact(it).is_safe());
+        || deployments.iter().any(|(_, deployment)| !outage.impact(deployment).is_safe());
     Ok(if options.detailed_exitcode && needs_attention { Exit::Changes } else { Exit::Success })
 }

@@ -1,28 +1,24 @@
 //! `tsinfra init`: creates a starter stack file.
 
-use std::io::{
-    BufRead as _, IsTerminal as _, Write as _, {self},
-};
+use std::fmt::Display;
+use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use db_engine::cluster::EngineKind;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::options::TargetOptions;
 use crate::cli::output::screen::Screen;
-use crate::cli::worlds::{
-    AccessMode, {self},
-};
+use crate::cli::worlds::{self, AccessMode};
+use crate::cli::{planning, value_parsers};
 use crate::k8s::object::{Kind, Labels};
 use crate::observed::{ListRequest, Observed, ReadScope};
 use crate::plan::Connection;
 use crate::plan::invocation::quoted;
 use crate::planner::facts::objects::nodes::accepts_pods;
-use crate::render::starter::{
-    StarterOptions, VolumeSource, {self},
-};
-use crate::stack::nearest::canonical_word;
+use crate::render::starter::{self, StarterOptions, VolumeSource};
 use crate::stack::{PodOptions, Reclaim};
 use crate::world::World as _;
 use crate::{language, live};
@@ -52,7 +48,7 @@ pub(crate) struct InitOptions {
     #[arg(value_name = "FILE", default_value = "stack.toml")]
     file: PathBuf,
     /// Database engine: iotdb, tdengine or kaiwudb
-    #[arg(long, value_parser = engine)]
+    #[arg(long, value_parser = value_parsers::engine)]
     engine: Option<EngineKind>,
     /// Volume type
     #[arg(long, value_enum)]
@@ -75,20 +71,9 @@ enum DiskKind {
     Csi,
 }
 
-pub(crate) fn engine(text: &str) -> Result<EngineKind, String> {
-    let word = canonical_word(text);
-    let found = EngineKind::ALL.into_iter().find(|it| word == it.as_str());
-    found.ok_or_else(|| {
-        format!("expected one of {}", EngineKind::ALL.map(EngineKind::as_str).join(", "))
-    })
-}
-
 /// Writes a starter stack, and prompts for any missing options.
-pub(crate) fn run(
-    options: &InitOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
+pub(crate) fn run(options: &InitOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let CommandEnv { target, screen } = env;
     let is_stdout = options.file == Path::new("-");
     refuse_existing(&options.file)?;
     let namespace = target.namespace.clone();
@@ -102,7 +87,8 @@ pub(crate) fn run(
     let engine = match options.engine {
         Some(engine) => engine,
         None => {
-            prompt("--engine", ("Database engine: iotdb, tdengine or kaiwudb?", "iotdb"), engine)?
+            let question = "Database engine: iotdb, tdengine or kaiwudb?";
+            prompt("--engine", question, "iotdb", value_parsers::engine)?
         }
     };
     let observed = read_cluster(target, screen);
@@ -111,7 +97,7 @@ pub(crate) fn run(
         None => {
             let question = "Volume type: local (directories on the nodes) or csi (a StorageClass)?";
             let default = if default_class(&observed).is_some() { "csi" } else { "local" };
-            prompt("--disks", (question, default), |it| DiskKind::from_str(it, true))?
+            prompt("--disks", question, default, |answer| DiskKind::from_str(answer, true))?
         }
     };
     let disks = match disks {
@@ -158,7 +144,8 @@ pub(crate) fn refuse_existing(file: &Path) -> Result<(), CommandError> {
 }
 
 pub(crate) fn create(file: &Path, text: &str) -> Result<(), CommandError> {
-    let written = std::fs::File::create_new(file).and_then(|mut it| it.write_all(text.as_bytes()));
+    let written =
+        std::fs::File::create_new(file).and_then(|mut created| created.write_all(text.as_bytes()));
     written.map_err(|error| {
         CommandError::without_help(format!("cannot write {}: {error}", file.display()))
     })
@@ -169,7 +156,8 @@ pub(crate) fn create(file: &Path, text: &str) -> Result<(), CommandError> {
 pub(crate) fn stack_name(name: Option<&str>, file: &Path) -> Result<String, CommandError> {
     let name = name.map(str::to_owned).unwrap_or_else(|| {
         let path = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
-        let directory = path.parent().map(|it| it.canonicalize().unwrap_or_else(|_| it.to_owned()));
+        let directory =
+            path.parent().map(|parent| parent.canonicalize().unwrap_or_else(|_| parent.to_owned()));
         let directory = directory.as_deref().and_then(Path::file_name).unwrap_or_default();
         let stem = path.file_stem().unwrap_or_default();
         starter::name(&directory.to_string_lossy(), &stem.to_string_lossy())
@@ -182,10 +170,11 @@ pub(crate) fn stack_name(name: Option<&str>, file: &Path) -> Result<String, Comm
 }
 
 /// Prompts for a value; an empty line selects the default. Without a terminal, returns an error that names the option.
-pub(crate) fn prompt<T>(
+pub(crate) fn prompt<T, E: Display>(
     flag: &str,
-    (question, default): (&str, &str),
-    parse: impl Fn(&str) -> Result<T, String>,
+    question: &str,
+    default: &str,
+    parse: impl Fn(&str) -> Result<T, E>,
 ) -> Result<T, CommandError> {
     let missing = || CommandError::new(format!("{flag} is required"), "see `tsinfra init --help`");
     if !io::stdin().is_terminal() {
@@ -197,7 +186,7 @@ pub(crate) fn prompt<T>(
     if bytes_read == 0 {
         return Err(missing());
     }
-    let answer = Some(answer.trim()).filter(|it| !it.is_empty()).unwrap_or(default);
+    let answer = Some(answer.trim()).filter(|answer| !answer.is_empty()).unwrap_or(default);
     parse(answer).map_err(|reason| {
         CommandError::new(format!("invalid value `{answer}`: {reason}"), "run `tsinfra init` again")
     })
@@ -219,7 +208,7 @@ fn read_cluster(target: &TargetOptions, screen: &Screen) -> Observed {
     let Ok(world) = worlds::open(&connection, None, AccessMode::ReadOnly, screen) else {
         return Observed::default();
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = planning::runtime();
     let observed = runtime.ok().and_then(|runtime| runtime.block_on(world.observe(&scope)).ok());
     if observed.is_none() {
         screen.note(

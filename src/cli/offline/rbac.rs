@@ -2,10 +2,10 @@
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
-use crate::cli::input::source;
-use crate::cli::options::{StackArgument, TargetOptions};
-use crate::cli::output::screen::Screen;
+use crate::cli::options::StackArgument;
+use crate::cli::value_parsers::{service_account, subject};
 use crate::render::roles::{Grant, yaml};
 
 pub(crate) const EXAMPLES: &str = "\
@@ -43,12 +43,8 @@ pub(crate) struct RbacOptions {
 }
 
 /// Prints the least-privilege roles for a stack.
-pub(crate) fn run(
-    options: &RbacOptions,
-    target: &TargetOptions,
-    screen: &Screen,
-) -> Result<Exit, CommandError> {
-    let stack = source::stack(&options.stack.stack, target)?.stack;
+pub(crate) fn run(options: &RbacOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
+    let stack = env.read_stack(&options.stack.stack)?.stack;
     // The default namespace is the stack's, like the current namespace in kubectl.
     let account = |text: &String| match text.split_once([':', '/']) {
         Some((namespace, name)) => (namespace.to_owned(), name.to_owned()),
@@ -60,34 +56,6 @@ pub(crate) fn run(
         groups: options.groups.clone(),
         accounts: options.accounts.iter().map(account).collect(),
     };
-    screen.print(&yaml(&stack, &grant));
+    env.screen.print(&yaml(&stack, &grant));
     Ok(Exit::Success)
-}
-
-/// Parses a user or group name. Kubernetes accepts any non-empty string.
-pub(crate) fn subject(text: &str) -> Result<String, String> {
-    match text.trim() {
-        "" => Err("the name must not be empty".to_owned()),
-        name => Ok(name.to_owned()),
-    }
-}
-
-/// Parses a service account name with an optional namespace.
-pub(crate) fn service_account(text: &str) -> Result<String, String> {
-    let is_name = |part: &str| {
-        let is_alphanumeric =
-            |it: Option<char>| it.is_some_and(|it| it.is_ascii_lowercase() || it.is_ascii_digit());
-        let is_allowed =
-            |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || matches!(it, '-' | '.');
-        part.len() <= 253
-            && is_alphanumeric(part.chars().next())
-            && is_alphanumeric(part.chars().next_back())
-            && part.chars().all(is_allowed)
-    };
-    let mut parts = text.splitn(2, [':', '/']);
-    if parts.all(is_name) {
-        Ok(text.to_owned())
-    } else {
-        Err("expected NAME or NAMESPACE:NAME, using lower-case letters, digits and `-`".to_owned())
-    }
 }

@@ -10,9 +10,7 @@ use serde_json::{Value, json};
 use crate::import::document::StackDocument;
 use crate::import::{FoundCluster, FoundPool};
 use crate::k8s::object::{Kind, ObjectKey, text_map};
-use crate::names::{
-    claim_name, {self},
-};
+use crate::names::{self, claim_name};
 use crate::observed::LiveObject;
 use crate::plan::actions::expansion::bytes;
 
@@ -30,7 +28,7 @@ pub(super) fn table(
         services.iter().map(|(_, live)| text_map(Some(&live.value["spec"]["selector"])));
     selector.extend(
         selectors
-            .filter(|it| it.iter().all(|(name, value)| labels.get(name) == Some(value)))
+            .filter(|selector| selector.iter().all(|(name, value)| labels.get(name) == Some(value)))
             .flatten(),
     );
     let templates: BTreeMap<&str, &String> = pool
@@ -46,25 +44,32 @@ pub(super) fn table(
     let mut table = StackDocument::default();
     table.add(&cluster.at_pool(pool, keys));
     for (content, template) in &pool.volumes.claim_templates {
-        let (tier, keys, size) = volume(cluster, pool, template)?;
+        let ClaimStorage { tier, tier_keys, size } = claim_storage(cluster, pool, template)?;
         let storage = json!({ "tier": tier, "size": size });
         let storage = if *content == VolumeContent::Data {
             storage
         } else {
             json!({ content.as_str(): storage })
         };
-        table.add(&json!({ "storage": { tier: keys } }));
+        table.add(&json!({ "storage": { tier: tier_keys } }));
         table.add(&cluster.at_pool(pool, json!({ "storage": storage })));
     }
     Ok(table.into_fragment())
 }
 
-/// Returns the tier's name and keys, and the size, of the PVCs from a claim template. PVCs may have been expanded since.
-fn volume<'a>(
+/// The storage tier and the size of the PVCs from one claim template.
+struct ClaimStorage<'a> {
+    tier: String,
+    tier_keys: Value,
+    size: &'a str,
+}
+
+/// Reads the PVCs instead of their template, because they may have been expanded since.
+fn claim_storage<'a>(
     cluster: &FoundCluster<'a>,
     pool: &FoundPool<'_>,
     template: &str,
-) -> Result<(String, Value, &'a str), Unsupported> {
+) -> Result<ClaimStorage<'a>, Unsupported> {
     let key = |ordinal| ObjectKey {
         kind: Kind::PersistentVolumeClaim,
         name: claim_name(template, &names::pod(pool.set.key, ordinal).name),
@@ -74,7 +79,7 @@ fn volume<'a>(
         (0..pool.nodes).filter_map(|ordinal| cluster.observed.objects.get(&key(ordinal))).collect();
     let class_of = |claim: &&'a LiveObject| claim.as_claim().class_name().unwrap_or_default();
     let class = claims.first().map(class_of).unwrap_or_default();
-    if claims.iter().any(|it| class_of(it) != class) {
+    if claims.iter().any(|claim| class_of(claim) != class) {
         return Err(Unsupported::new(
             format!("cannot take over {}: its PVCs have different StorageClasses", pool.set.key),
             COPY_THE_DATA,
@@ -82,21 +87,22 @@ fn volume<'a>(
     }
     let size = claims
         .iter()
-        .filter_map(|it| it.as_claim().request())
-        .min_by_key(|it| bytes(it))
+        .filter_map(|claim| claim.as_claim().request())
+        .min_by_key(|size| bytes(size))
         .unwrap_or_default();
     let live = cluster.observed.objects.get(&ObjectKey::cluster_scoped(Kind::StorageClass, class));
     let reclaim = live
-        .map_or("Retain", |it| it.as_class().reclaim_policy().unwrap_or("Delete"))
+        .map_or("Retain", |class| class.as_class().reclaim_policy().unwrap_or("Delete"))
         .to_lowercase();
     let name: String = class.replace('.', "-").chars().take(30).collect();
     let name = if class.is_empty() { "static" } else { name.trim_end_matches('-') };
-    Ok((name.to_owned(), json!({ "kind": "csi", "class": class, "reclaim": reclaim }), size))
+    let tier_keys = json!({ "kind": "csi", "class": class, "reclaim": reclaim });
+    Ok(ClaimStorage { tier: name.to_owned(), tier_keys, size })
 }
 
 fn paths(pool: &FoundPool<'_>) -> BTreeMap<String, String> {
     let others = OTHER_DIRECTORIES.iter().filter_map(|(dir, usual)| {
-        Some(((*dir).to_owned(), pool.set.locate(dir).filter(|it| it.1 != *usual)?.1))
+        Some(((*dir).to_owned(), pool.set.locate(dir).filter(|(_, sub_path)| sub_path != usual)?.1))
     });
     pool.volumes.paths.clone().into_iter().chain(others).collect()
 }
@@ -108,9 +114,9 @@ fn resources(pool: &FoundPool<'_>) -> Option<Value> {
         let amount = |name: &str| pool.set.container.resource(bound, name);
         let is_limit =
             bound == "limits" || pool.set.container.resource("limits", "memory").is_none();
-        let memory = amount("memory").filter(|it| !is_limit || bytes(it) >= least);
+        let memory = amount("memory").filter(|memory| !is_limit || bytes(memory) >= least);
         let all = json!({ "cpu": amount("cpu"), "memory": memory, "ephemeral_storage": amount("ephemeral-storage") });
-        all.as_object().is_some_and(|it| !it.values().all(Value::is_null)).then_some(all)
+        all.as_object().is_some_and(|amounts| !amounts.values().all(Value::is_null)).then_some(all)
     };
     let (requests, limits) = (amounts("requests"), amounts("limits"));
     (requests.is_some() || limits.is_some())

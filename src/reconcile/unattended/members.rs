@@ -1,11 +1,10 @@
 //! The conditions of members that an unattended run recognizes: stuck, without a Node, or short of space.
 
-use crate::inventory::history::CommandKind;
 use std::collections::BTreeSet;
 
 use crate::desired::{DesiredCluster, storage};
 use crate::inventory::control::Control;
-use crate::inventory::history::History;
+use crate::inventory::history::{CommandKind, History};
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::observed::{LiveObject, Member, Observed};
 use crate::planner::facts::databases::replication::{lag, unrepaired};

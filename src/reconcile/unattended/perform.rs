@@ -1,7 +1,5 @@
 //! Runs one task of an unattended run, and keeps a repair that has no effect from repeating.
 
-use crate::plan::operation::Operation;
-use crate::survey::{PlanRequest, requested};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -12,11 +10,13 @@ use super::{RunNotes, UnattendedRun};
 use crate::inventory::control::Control;
 use crate::plan::Plan;
 use crate::plan::invocation::Invocation;
+use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;
 use crate::plan::step::StepId;
 use crate::reconcile::drill::DrillRequest;
 use crate::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use crate::stack::{BackupRequest, Repair};
+use crate::survey::{PlanRequest, requested};
 
 /// How often the same repair runs before it stops, and how often a scheduled backup or drill is tried.
 const ATTEMPTS_MAX: u32 = 2;

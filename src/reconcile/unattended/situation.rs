@@ -1,6 +1,5 @@
 //! Everything that an unattended run knows at one moment.
 
-use crate::plan::operation::Operation;
 use std::collections::BTreeSet;
 
 use super::members;
@@ -13,6 +12,7 @@ use crate::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
 use crate::observed::usage::VolumeMount;
 use crate::observed::{LiveObject, ReadScope};
 use crate::plan::Plan;
+use crate::plan::operation::Operation;
 use crate::plan::policy::{Policy, StepKind};
 use crate::reconcile::journal;
 use crate::stack::{MaintenanceWindow, Repair, Stack, Unattended};

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
-use tsinfra::plan::operation::Operation;
 
 use db_engine::kaiwudb::dialect::kwdb::CALLS;
 use db_engine::kaiwudb::rpc;
@@ -17,6 +16,7 @@ use tsinfra::inventory::Inventory;
 use tsinfra::k8s::object::Kind;
 use tsinfra::lock::StackLock;
 use tsinfra::observed::Observed;
+use tsinfra::plan::operation::Operation;
 use tsinfra::plan::{Plan, saved};
 use tsinfra::sandbox::Sandbox;
 use tsinfra::survey::{

@@ -7,7 +7,6 @@ mod stacks;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use tsinfra::plan::operation::Operation;
 
 use serde_json::Value;
 use tsinfra::apply::event::StepEventKind;
@@ -20,6 +19,7 @@ use tsinfra::lock::StackLock;
 use tsinfra::observed::{LiveObject, ObjectVersion, Observed, ReadScope};
 use tsinfra::plan::Plan;
 use tsinfra::plan::graph::StepGraph;
+use tsinfra::plan::operation::Operation;
 use tsinfra::plan::selection::Selection;
 use tsinfra::plan::step::Action;
 use tsinfra::rehearsal::forecast::{

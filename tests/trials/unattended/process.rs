@@ -4,11 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
-use tsinfra::plan::operation::Operation;
 
 use serde_json::Value;
 use tsinfra::desired::unattended::{cron_job_key, role, stored_stack};
 use tsinfra::k8s::object::ObjectKey;
+use tsinfra::plan::operation::Operation;
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::unattended::{Notifier, UnattendedReport, UnattendedRun};
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};

@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tsinfra::plan::operation::Operation;
 
 use base64::Engine as _;
 use serde_json::json;
@@ -14,6 +13,7 @@ use tsinfra::inventory::control::{Control, Pause};
 use tsinfra::inventory::history::History;
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::plan::Plan;
+use tsinfra::plan::operation::Operation;
 use tsinfra::plan::selection::Selection;
 use tsinfra::reconcile::unattended::UnattendedReport;
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, Reconciler, RunLimits};

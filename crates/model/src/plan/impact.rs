@@ -1,8 +1,8 @@
 //! The cost of a plan: restarts, downtime, duration, and the first step that cannot be undone.
 
-use db_engine::cluster::version_numbers;
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::cluster::version_numbers;
 use db_engine::database_change::DatabaseCondition;
 use serde::Serialize;
 

@@ -1,8 +1,8 @@
 //! The operation that a command requests from the planner.
 
-use crate::inventory::history::CommandKind;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::inventory::history::CommandKind;
 use crate::k8s::object::ObjectKey;
 use crate::plan::PlanPurpose;
 use crate::plan::selection::{Address, Selection};

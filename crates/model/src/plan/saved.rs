@@ -1,5 +1,7 @@
 //! Serializes and parses saved plans.
 
+use std::collections::BTreeMap;
+
 use super::graph::DependencyCycle;
 use super::step::Action;
 use super::{PLAN_FORMAT, Plan};
@@ -16,7 +18,6 @@ use crate::sealed::{
 };
 use crate::stack::Repair;
 use crate::wording::escape_untrusted_json;
-use std::collections::BTreeMap;
 
 /// The reason why a file is not a plan that this version can apply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

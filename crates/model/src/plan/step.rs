@@ -6,7 +6,6 @@ mod name;
 mod replicas;
 mod until;
 
-use crate::stack::Repair;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -16,6 +15,8 @@ pub use name::{MemberFilter, StepName};
 pub use replicas::{GroupSelection, GroupSelector};
 use serde::{Deserialize, Serialize};
 pub use until::Until;
+
+use crate::stack::Repair;
 
 /// A step's ID, such as `create/StatefulSet/tsdb/history-hot`. The ID depends only on what the step does, and is
 /// stable across plans.

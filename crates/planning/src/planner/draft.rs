@@ -1,17 +1,17 @@
 //! The plan under construction: its steps, refusals and notes so far.
 
 use std::collections::{BTreeMap, BTreeSet};
-use tsinfra_model::observed::DatabaseScope;
-use tsinfra_model::plan::drift::StateUpdate;
-use tsinfra_model::stack::Repair;
 
 use db_engine::database_change::DatabaseCondition;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::observed::DatabaseScope;
+use tsinfra_model::plan::drift::StateUpdate;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::region_impact::RegionImpact;
 use tsinfra_model::plan::step::{MemberFilter, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{PLAN_FORMAT, Plan, PlanPurpose};
+use tsinfra_model::stack::Repair;
 
 use crate::planner::draft_steps::DraftSteps;
 use crate::planner::findings::{Changes, Findings};

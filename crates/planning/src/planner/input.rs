@@ -1,10 +1,10 @@
 //! The planner's input.
 
 use std::collections::{BTreeMap, BTreeSet};
-use tsinfra_model::plan::operation::Operation;
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::MovedGroups;
 use tsinfra_model::plan::{PlanBasis, PlanPurpose};
 use tsinfra_model::stack::Stack;

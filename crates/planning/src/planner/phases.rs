@@ -4,15 +4,13 @@
 mod maintenance;
 pub mod operation;
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::steps::backup::safeguard::SafetyBackup;
 use std::collections::{BTreeMap, BTreeSet};
-use tsinfra_model::plan::operation::Operation;
 
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::ChangeOperation;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 
 use crate::desired::{DesiredCluster, DesiredPool, unattended};
@@ -27,8 +25,10 @@ use crate::planner::facts::membership::{bootstrap, members, orphans, quorum, ret
 use crate::planner::facts::objects::differences::restarts_members;
 use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::rules::databases::{replication, versions};
 use crate::planner::rules::membership::rollout;
+use crate::planner::steps::backup::safeguard::SafetyBackup;
 use crate::planner::steps::backup::{restore, safeguard};
 use crate::planner::steps::databases::change_database::{
     login_id, split_id, {self},

@@ -1,19 +1,17 @@
 //! Resolves the arguments of a command, such as the name of a member, into an [`Operation`].
 
-use crate::desired::storage::node_of_volume;
 use std::collections::BTreeSet;
-use tsinfra_model::plan::operation::Maintenance;
-use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::plan::selection::{ObjectOwner, UnknownAddress};
-use tsinfra_model::stack::addresses::ResourceAddress;
-use tsinfra_model::stack::nearest::nearest;
 
 use tsinfra_model::k8s::object::Kind;
-use tsinfra_model::plan::selection::{Address, Selection};
+use tsinfra_model::plan::operation::{Maintenance, Operation};
+use tsinfra_model::plan::selection::{Address, ObjectOwner, Selection, UnknownAddress};
 use tsinfra_model::stack::Stack;
+use tsinfra_model::stack::addresses::ResourceAddress;
+use tsinfra_model::stack::nearest::nearest;
 use tsinfra_model::world::World;
 
 use super::{PlanError, StackSurvey, observe};
+use crate::desired::storage::node_of_volume;
 use crate::planner::facts::objects::parts;
 use crate::survey::member_name;
 

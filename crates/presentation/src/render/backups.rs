@@ -12,7 +12,7 @@ use tsinfra_model::wording::{approximate_duration, bytes, count, seconds};
 use tsinfra_model::world::StepOutput;
 
 use super::paint::Paint;
-use super::text::{escape_untrusted, wrap};
+use super::text::{escape_untrusted, paragraph};
 
 /// The most omissions that a result lists. The manifest has them all.
 const OMISSIONS_SHOWN: usize = 20;
@@ -29,22 +29,20 @@ fn values(number: u64) -> String {
     count(usize::try_from(number).unwrap_or(usize::MAX), "value")
 }
 
-fn paragraph(text: &str, prefix: &str) -> String {
-    wrap(&escape_untrusted(text), prefix, if prefix.is_empty() { "" } else { "      " }) + "\n"
+/// Formats untrusted text as a paragraph.
+fn escaped(text: &str, prefix: &str) -> String {
+    paragraph(&escape_untrusted(text), prefix, if prefix.is_empty() { "" } else { "      " })
 }
 
 fn list(title: &str, items: &[String]) -> String {
-    let more = items
-        .len()
-        .checked_sub(OMISSIONS_SHOWN)
-        .filter(|it| *it > 0)
-        .map(|it| format!("{it} more"));
-    let lines = items
-        .iter()
-        .take(OMISSIONS_SHOWN)
-        .chain(&more)
-        .map(|it| wrap(&escape_untrusted(it), "  - ", "    ") + "\n");
-    if items.is_empty() { String::new() } else { format!("{title}\n{}", lines.collect::<String>()) }
+    if items.is_empty() {
+        return String::new();
+    }
+    let hidden = items.len().saturating_sub(OMISSIONS_SHOWN);
+    let more = (hidden > 0).then(|| format!("{hidden} more"));
+    let lines = items.iter().take(OMISSIONS_SHOWN).chain(&more);
+    let lines = lines.map(|line| paragraph(&escape_untrusted(line), "  - ", "    "));
+    format!("{title}\n{}", lines.collect::<String>())
 }
 
 pub fn result(result: &BackupResult, paint: Paint) -> String {
@@ -63,7 +61,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 values(*changed_values)
             );
             let changed =
-                if *changed_values > 0 { paragraph(&changed, "Note: ") } else { String::new() };
+                if *changed_values > 0 { escaped(&changed, "Note: ") } else { String::new() };
             (
                 "Backup complete!",
                 text,
@@ -71,7 +69,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
             )
         }
         BackupResult::Deleted { ids } => {
-            return paragraph(&format!("Deleted {}.", count(ids.len(), "expired backup")), "");
+            return escaped(&format!("Deleted {}.", count(ids.len(), "expired backup")), "");
         }
         BackupResult::Restored {
             backup,
@@ -81,7 +79,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
             not_restored,
         } => {
             let kept =
-                kept_values.map(|it| format!(" The requested time range has {}.", values(it)));
+                kept_values.map(|kept| format!(" The requested time range has {}.", values(kept)));
             let text = format!(
                 "Backup {} is from {}. The fingerprints of {} match.{}",
                 backup.id,
@@ -94,7 +92,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
                 values(*skipped_values)
             );
             let skipped =
-                if *skipped_values > 0 { paragraph(&skipped, "Note: ") } else { String::new() };
+                if *skipped_values > 0 { escaped(&skipped, "Note: ") } else { String::new() };
             (
                 "Restore complete!",
                 text,
@@ -113,7 +111,7 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
             )
         }
     };
-    format!("\n{}\n{}{more}", paint.strong(head), paragraph(&text, ""))
+    format!("\n{}\n{}{more}", paint.strong(head), escaped(&text, ""))
 }
 
 /// Formats the output of `tsinfra backups` for one `[backup.NAME]`.
@@ -127,22 +125,26 @@ pub fn table(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> String 
         backup.repository.title()
     );
     if all.is_empty() {
-        return paragraph(&format!("{title}: no backups."), "");
+        return escaped(&format!("{title}: no backups."), "");
     }
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.set_header(["ID", "TIME", "SIZE", "VALUES", "VERIFIED", "RESTORE TIME"]);
-    for it in &all {
-        let id =
-            format!("{}{}", escape_untrusted(&it.id), if current.contains(it) { "" } else { " *" });
-        let (verified, took) = it.verified.map_or(("never".to_owned(), "-".to_owned()), |it| {
-            (format_time(it.time), seconds(it.restore_seconds))
-        });
+    for summary in &all {
+        let id = format!(
+            "{}{}",
+            escape_untrusted(&summary.id),
+            if current.contains(summary) { "" } else { " *" }
+        );
+        let (verified, took) =
+            summary.verified.map_or(("never".to_owned(), "-".to_owned()), |drill| {
+                (format_time(drill.time), seconds(drill.restore_seconds))
+            });
         table.add_row([
             id,
-            format_time(it.time),
-            bytes(it.bytes),
-            it.values.to_string(),
+            format_time(summary.time),
+            bytes(summary.bytes),
+            summary.values.to_string(),
             verified,
             took,
         ]);
@@ -152,7 +154,7 @@ pub fn table(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> String 
         "\n* From a cluster that no longer exists. `keep` does not delete such backups.\n";
     format!(
         "{}\n{rows}{}",
-        paragraph(&format!("{title}:"), ""),
+        escaped(&format!("{title}:"), ""),
         if all.len() > current.len() { earlier } else { "" }
     )
 }
@@ -160,7 +162,7 @@ pub fn table(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> String 
 pub fn summary_json(backup: &BackupSummary) -> Value {
     let verified = backup
         .verified
-        .map(|it| json!({ "time": format_time(it.time), "restore_seconds": it.restore_seconds }));
+        .map(|drill| json!({ "time": format_time(drill.time), "restore_seconds": drill.restore_seconds }));
     json!({
         "id": backup.id,
         "time": format_time(backup.time),
@@ -185,34 +187,33 @@ pub fn result_json(result: &BackupResult) -> Value {
 
 /// Formats the lines of `status` about the backups of a cluster.
 pub(super) fn status(stack: &Stack, observed: &Observed, cluster: &str) -> String {
-    let age = |it: &BackupSummary| {
-        approximate_duration(observed.time.saturating_sub(it.time).max(0).unsigned_abs())
+    let age = |summary: &BackupSummary| {
+        approximate_duration(observed.time.saturating_sub(summary.time).max(0).unsigned_abs())
     };
     let line = |backup: &BackupSpec| {
         let all = cache::read_current(stack, observed, backup);
-        let verified =
-            all.iter().rfind(|it| it.verified.is_some()).map_or_else(|| "none".to_owned(), age);
-        let ages = all.last().map(|it| {
-            format!("age of the newest: {}; age of the newest verified: {verified}", age(it))
+        let verified = all
+            .iter()
+            .rfind(|summary| summary.verified.is_some())
+            .map_or_else(|| "none".to_owned(), age);
+        let ages = all.last().map_or("none".to_owned(), |newest| {
+            format!("age of the newest: {}; age of the newest verified: {verified}", age(newest))
         });
-        wrap(
-            &format!("Backups ({}): {}", backup.name, ages.unwrap_or_else(|| "none".to_owned())),
-            "  ",
-            "    ",
-        ) + "\n"
+        paragraph(&format!("Backups ({}): {ages}", backup.name), "  ", "    ")
     };
-    stack.backups.values().filter(|it| it.cluster == cluster).map(line).collect()
+    stack.backups.values().filter(|backup| backup.cluster == cluster).map(line).collect()
 }
 
 /// Returns the `backups` field of `status --json`.
 pub(super) fn status_json(stack: &Stack, observed: &Observed) -> Value {
     let entry = |backup: &BackupSpec| {
         let all = cache::read_current(stack, observed, backup);
-        let verified = all.iter().rfind(|it| it.verified.is_some());
-        (
-            backup.name.clone(),
-            json!({ "newest": all.last().map(summary_json), "newest_verified": verified.map(summary_json) }),
-        )
+        let verified = all.iter().rfind(|summary| summary.verified.is_some());
+        let fields = json!({
+            "newest": all.last().map(summary_json),
+            "newest_verified": verified.map(summary_json),
+        });
+        (backup.name.clone(), fields)
     };
     Value::Object(stack.backups.values().map(entry).collect())
 }

@@ -4,19 +4,19 @@
 //! changed field.
 
 use std::fmt::Write as _;
-use tsinfra_model::inventory::history::CommandKind;
 
 use tsinfra_model::backup::task::BackupTask;
+use tsinfra_model::inventory::history::CommandKind;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::DatabaseScope;
-use tsinfra_model::plan::{
-    Change, ChangeOperation, Connection, FieldConflict, Plan, PlanPurpose, PlanSummary,
-};
+use tsinfra_model::plan::drift::StateUpdateKind;
+use tsinfra_model::plan::{Change, ChangeOperation, Connection, FieldConflict, Plan, PlanPurpose};
 use tsinfra_model::stack::ResourceMove;
 
 use super::paint::Paint;
+pub use super::sections::impact::{deleted_amount, moved_amount};
 use super::sections::{drift, impact, region_impact, steps, values};
-use super::text::{NAME_MAX, WIDTH, bytes, count, escape_untrusted, truncate, wrap};
+use super::text::{NAME_MAX, WIDTH, count, escape_untrusted, paragraph, truncate, wrap};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Style {
@@ -28,39 +28,28 @@ pub struct Style {
 pub fn plan(plan: &Plan, style: Style) -> String {
     let mut text = drift::section(plan, style.paint);
     if plan.purpose == PlanPurpose::Refresh {
-        text.push_str(&drift::state_updates(plan, style.paint));
+        text.push_str(&state_updates(plan, style.paint));
         text.push_str(&blocked(plan, style.paint));
         text.push_str(&notes(plan));
         return text;
     }
+    let objects = plan.changes.iter().map(|(key, change)| object(plan, key, change, style));
     if plan.is_empty() {
         text.push_str(&no_changes(plan, style.paint));
-        for (key, change) in &plan.changes {
-            text.push_str(&object(
-                &key.to_string(),
-                change,
-                shows_reason(plan, key, change),
-                style,
-            ));
-        }
+        text.extend(objects);
         text.push_str(&notes(plan));
         text.push_str(&partial(plan));
         return text;
     }
-    text.push_str(&wrap(&format!("{}:", heading(plan)), "", ""));
-    text.push('\n');
+    text.push_str(&paragraph(&format!("{}:", heading(plan)), "", ""));
     text.push_str(&legend(plan, style.paint));
     text.push_str(&moved(plan));
-    for (key, change) in &plan.changes {
-        text.push_str(&object(&key.to_string(), change, shows_reason(plan, key, change), style));
-    }
+    text.extend(objects);
     text.push_str(&conflicts(plan));
     text.push_str(&steps::list(plan, style.full));
-    text.push_str(&if style.full {
-        region_impact::section_in_full(plan)
-    } else {
-        region_impact::section(plan)
-    });
+    for impact in &plan.impacts {
+        text.push_str(&region_impact::format_impact(plan, impact, style.full));
+    }
     text.push_str(&blocked(plan, style.paint));
     text.push_str(&notes(plan));
     text.push_str(&partial(plan));
@@ -80,15 +69,15 @@ pub fn no_changes(plan: &Plan, paint: Paint) -> String {
     }
     let what = paint.strong("No changes.");
     if !plan.conclusions.is_empty() {
-        return format!("{what}\n{}", super::outcome::conclusions(plan));
+        return format!("{what}\n{}", conclusions(plan));
     }
-    let (mut text, verb) = match plan.purpose {
+    let (mut text, command) = match plan.purpose {
         PlanPurpose::Apply if !plan.missing.is_empty() => {
             (not_running_note(&plan.missing), "apply")
         }
         PlanPurpose::Apply => {
             let is_unreachable =
-                |it: &DatabaseScope| !plan.basis.databases.contains_key(&it.cluster);
+                |database: &DatabaseScope| !plan.basis.databases.contains_key(&database.cluster);
             let caveat = if plan.databases.iter().any(is_unreachable) {
                 " (unverified: a database does not respond)"
             } else {
@@ -112,9 +101,41 @@ pub fn no_changes(plan: &Plan, paint: Paint) -> String {
         }
     };
     if plan.is_state_outdated {
-        let due = format!("The stack's state is missing or out of date; `{verb}` will update it.");
-        let _ = writeln!(text, "{}", wrap(&due, "", ""));
+        let due =
+            format!("The stack's state is missing or out of date; `{command}` will update it.");
+        text.push_str(&paragraph(&due, "", ""));
     }
+    text
+}
+
+/// Formats the result of `stop`, `start` or `vacate`, from the empty plan that confirms it.
+pub fn conclusions(plan: &Plan) -> String {
+    plan.conclusions.iter().map(|conclusion| format!("\n{}\n", wrap(conclusion, "", ""))).collect()
+}
+
+/// Formats the plan of `--refresh-only`, which changes only the state.
+fn state_updates(plan: &Plan, paint: Paint) -> String {
+    if plan.state_updates.is_empty() {
+        return no_changes(plan, paint);
+    }
+    let head = format!(
+        "Plan to update the state of stack `{}` in namespace `{}` {}:",
+        plan.stack,
+        plan.namespace,
+        describe_target(plan)
+    );
+    let mut text = format!("{}\n\n", wrap(&head, "", ""));
+    for update in &plan.state_updates {
+        let sign = match update.kind {
+            StateUpdateKind::Added => paint.added("+"),
+            StateUpdateKind::Removed => paint.removed("-"),
+            StateUpdateKind::IdentityChanged | StateUpdateKind::InSync => paint.changed("~"),
+        };
+        let address = escape_untrusted(&truncate(&update.address, NAME_MAX));
+        let line = format!("{address}  {}", drift::describe_state_update(update.kind));
+        text.push_str(&paragraph(&line, &format!("  {sign} "), "      "));
+    }
+    text.push_str("\nOnly the stack's state will be updated.\n");
     text
 }
 
@@ -128,7 +149,7 @@ pub fn not_running_note(missing: &[String]) -> String {
     let line = format!(
         "{members} {are} not running, and applying the stack will not recover {them}: {names}."
     );
-    wrap(&line, "", "") + "\n"
+    paragraph(&line, "", "")
 }
 
 /// Returns the plan's heading, without the final colon.
@@ -138,7 +159,7 @@ pub(super) fn heading(plan: &Plan) -> String {
     let what = match plan.purpose {
         _ if command == CommandKind::Eject => "eject stack".to_owned(),
         _ if command == CommandKind::Restore => "restore a database of stack".to_owned(),
-        _ if plan.backup_actions().any(|(_, it)| it.task == BackupTask::Check) => {
+        _ if plan.backup_actions().any(|(_, action)| action.task == BackupTask::Check) => {
             "verify a backup of stack".to_owned()
         }
         _ if plan.is_backup_command() || command == CommandKind::Backup => {
@@ -218,10 +239,10 @@ pub(super) fn shows_reason(plan: &Plan, key: &ObjectKey, change: &Change) -> boo
     }
 }
 
-fn object(address: &str, change: &Change, with_reason: bool, style: Style) -> String {
-    let mut text = String::new();
+fn object(plan: &Plan, key: &ObjectKey, change: &Change, style: Style) -> String {
+    let with_reason = shows_reason(plan, key, change);
     // The address may come from the state, which is untrusted.
-    let address = escape_untrusted(&truncate(address, NAME_MAX));
+    let address = escape_untrusted(&truncate(&key.to_string(), NAME_MAX));
     let sign = sign(change.operation, style.paint);
     let mut about = vec![escape_untrusted(&change.summary)];
     let is_short = matches!(
@@ -233,19 +254,15 @@ fn object(address: &str, change: &Change, with_reason: bool, style: Style) -> St
     }
     about.retain(|part| !part.is_empty());
     let about = about.join("  ");
-    // Writing to a String cannot fail.
-    let _ = if address.len() + about.chars().count() + 6 > WIDTH {
-        writeln!(text, "  {sign} {address}\n{}", wrap(&about, "      ", "      "))
+    let mut text = if address.len() + about.chars().count() + 6 > WIDTH {
+        format!("  {sign} {address}\n{}", paragraph(&about, "      ", "      "))
     } else {
-        writeln!(
-            text,
-            "{}",
-            format!("  {sign} {address}  {}", style.paint.faint(&about)).trim_end()
-        )
+        let line = format!("  {sign} {address}  {}", style.paint.faint(&about));
+        format!("{}\n", line.trim_end())
     };
     if with_reason && !is_short {
         let because = format!("because {}", change.reason);
-        let _ = writeln!(text, "{}", wrap(&because, "      ", "      "));
+        text.push_str(&paragraph(&because, "      ", "      "));
     }
     if change.operation == ChangeOperation::Adopt && !change.fields.is_empty() {
         text.push_str("      after adoption, the next apply would change:\n");
@@ -263,18 +280,19 @@ fn object(address: &str, change: &Change, with_reason: bool, style: Style) -> St
 
 /// Lists the renamed clusters, pools and tiers.
 fn moved(plan: &Plan) -> String {
-    let line = |it: &ResourceMove| format!("{}\n", wrap(&renamed(it), "  # ", "      "));
+    let line = |moved: &ResourceMove| paragraph(&renamed(moved), "  # ", "      ");
     let lines: String = plan.moved.iter().map(line).collect();
     if lines.is_empty() { lines } else { format!("{lines}\n") }
 }
 
-pub(super) fn renamed(it: &ResourceMove) -> String {
-    format!("{} is renamed to {}; its objects keep their names", it.from, it.to)
+pub(super) fn renamed(moved: &ResourceMove) -> String {
+    format!("{} is renamed to {}; its objects keep their names", moved.from, moved.to)
 }
 
-pub(super) fn conflict(it: &FieldConflict) -> String {
-    let outcome = if it.is_forced { "will be overwritten" } else { "will not be overwritten" };
-    format!("{} {}: set by `{}`, {outcome}", it.object, it.field, it.manager)
+pub(super) fn conflict(conflict: &FieldConflict) -> String {
+    let outcome =
+        if conflict.is_forced { "will be overwritten" } else { "will not be overwritten" };
+    format!("{} {}: set by `{}`, {outcome}", conflict.object, conflict.field, conflict.manager)
 }
 
 fn conflicts(plan: &Plan) -> String {
@@ -283,8 +301,7 @@ fn conflicts(plan: &Plan) -> String {
     }
     let mut text = "\nFields set by other field managers:\n\n".to_owned();
     for conflict in &plan.conflicts {
-        text.push_str(&wrap(&self::conflict(conflict), "  ! ", "      "));
-        text.push('\n');
+        text.push_str(&paragraph(&self::conflict(conflict), "  ! ", "      "));
     }
     text
 }
@@ -299,14 +316,11 @@ fn blocked(plan: &Plan, paint: Paint) -> String {
         return String::new();
     }
     let mut text = format!("\n{}\n\n", paint.removed(&format!("{}:", refusals_heading(plan))));
-    for entry in &plan.refusals {
-        let head = format!("{} ({})", entry.address, entry.rule);
-        for (part, indent) in [(head, "  ! "), (entry.reason.clone(), "      ")] {
-            text.push_str(&wrap(&part, indent, "      "));
-            text.push('\n');
-        }
-        text.push_str(&wrap(&entry.help, "      help: ", "            "));
-        text.push('\n');
+    for refusal in &plan.refusals {
+        let head = format!("{} ({})", refusal.address, refusal.rule);
+        text.push_str(&paragraph(&head, "  ! ", "      "));
+        text.push_str(&paragraph(&refusal.reason, "      ", "      "));
+        text.push_str(&paragraph(&refusal.help, "      help: ", "            "));
     }
     text
 }
@@ -317,8 +331,7 @@ fn notes(plan: &Plan) -> String {
         text.push('\n');
         let warning = note.strip_prefix("Warning: ");
         let (label, note) = warning.map_or(("Note: ", note.as_str()), |rest| ("Warning: ", rest));
-        text.push_str(&wrap(note, label, "      "));
-        text.push('\n');
+        text.push_str(&paragraph(note, label, "      "));
     }
     text
 }
@@ -356,32 +369,12 @@ pub(super) fn partial_plan_note(plan: &Plan) -> Option<String> {
 
 /// Formats the number of re-created objects for a plan's summary line. Returns an empty string for zero, so that the rare
 /// non-zero count stands out.
-pub fn optional_count(number: usize, word: &str) -> String {
+pub(super) fn optional_count(number: usize, word: &str) -> String {
     if number == 0 { String::new() } else { format!(" {number} {word},") }
 }
 
-pub fn moved_amount(sum: &PlanSummary) -> String {
-    match (sum.bytes_moved, sum.moves_unknown_amount) {
-        (0, true) => "an unknown amount".to_owned(),
-        (known, true) => format!("{} plus an unknown amount", bytes(known)),
-        (known, false) => bytes(known),
-    }
-}
-
-/// Formats the amount of data that a plan deletes. A volume counts with its full capacity, because its usage is unknown.
-pub fn deleted_amount(sum: &PlanSummary) -> String {
-    let volumes =
-        format!("{} ({})", count(sum.volumes_deleted, "volume"), bytes(sum.bytes_deleted));
-    match (sum.volumes_deleted, sum.deletes_unknown_amount) {
-        (0, true) => "an unknown amount".to_owned(),
-        (0, false) => bytes(0),
-        (_, true) => format!("{volumes} plus an unknown amount in the database"),
-        (_, false) => volumes,
-    }
-}
-
 /// Formats a plan's `Plan:` and `Steps:` summary lines, which scripts may search for.
-pub fn summary(plan: &Plan, paint: Paint) -> String {
+fn summary(plan: &Plan, paint: Paint) -> String {
     let sum = plan.summary();
     let head = paint.strong("Plan:");
     let waits = count(sum.waits, "wait");

@@ -1,7 +1,5 @@
 //! Formats every setting of a stack as text, with defaults filled in.
 
-mod unattended;
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -14,32 +12,26 @@ use tsinfra_model::k8s::fields::path::variable_of;
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::plan::redact::REDACTED;
 use tsinfra_model::stack::{
-    Cluster, ExposeKind, PodIdentity, Pool, PrepareMode, Reclaim, Recycle, RunAsUser, Stack,
-    Storage, Target, Tier, TierKind, Toleration, VolumeBindingMode,
+    Cluster, ExposeKind, PodIdentity, Pool, PrepareMode, Reclaim, Recycle, Repair, RunAsUser,
+    Stack, Storage, Target, Tier, TierKind, Toleration, VolumeBindingMode,
 };
+use tsinfra_planning::desired::services::network_policy;
 use tsinfra_planning::desired::{members, pod};
 
-use super::text::{count, seconds, wrap};
+use super::text::{count, paragraph, seconds};
 
 pub fn text(stack: &Stack) -> String {
     let mut page = TextBuffer(String::new());
+    let Stack { name, namespace, .. } = stack;
     page.line(
         0,
-        &format!(
-            "Stack `{}` in namespace `{}`, targeting {}",
-            stack.name,
-            stack.namespace,
-            target(stack)
-        ),
+        &format!("Stack `{name}` in namespace `{namespace}`, targeting {}", target(stack)),
     );
     write_stack(stack, &mut page);
     for tier in stack.storage.values() {
         page.blank_line();
-        let current_address = stack.tier_address(&tier.name);
-        page.line(
-            0,
-            &format!("Storage tier `{}`: {}", current_address.name(), storage(stack, tier)),
-        );
+        let address = stack.tier_address(&tier.name);
+        page.line(0, &format!("Storage tier `{}`: {}", address.name(), storage(stack, tier)));
         write_tier(tier, &mut page);
     }
     for cluster in stack.clusters.values() {
@@ -47,7 +39,7 @@ pub fn text(stack: &Stack) -> String {
         page.line(0, &heading(stack, cluster));
         write_cluster(stack, cluster, &mut page);
     }
-    unattended::write(stack, &mut page);
+    write_unattended(stack, &mut page);
     page.0
 }
 
@@ -56,8 +48,7 @@ struct TextBuffer(String);
 impl TextBuffer {
     fn line(&mut self, depth: usize, text: &str) {
         let (first, rest) = ("  ".repeat(depth), "  ".repeat(depth + 1));
-        // Writing to a String cannot fail.
-        let _ = writeln!(self.0, "{}", wrap(text, &first, &rest));
+        self.0.push_str(&paragraph(text, &first, &rest));
     }
 
     fn blank_line(&mut self) {
@@ -65,9 +56,9 @@ impl TextBuffer {
     }
 
     /// Writes a line of key-value pairs, unless there are none.
-    fn pairs(&mut self, depth: usize, what: &str, pairs: &BTreeMap<String, String>) {
+    fn pairs(&mut self, depth: usize, label: &str, pairs: &BTreeMap<String, String>) {
         if !pairs.is_empty() {
-            self.line(depth, &format!("{what} {}", join_pairs(pairs)));
+            self.line(depth, &format!("{label} {}", join_pairs(pairs)));
         }
     }
 }
@@ -101,14 +92,8 @@ fn write_stack(stack: &Stack, page: &mut TextBuffer) {
     }
     let has_helpers = |tier: &Tier| tier.prepare.is_some() || tier.recycle == Recycle::Scrub;
     if stack.storage.values().any(has_helpers) {
-        let identity_text = runs_as(None, &stack.helper_pod);
-        page.line(
-            1,
-            &format!(
-                "helper Jobs: {}, {identity_text}",
-                pod::images::resolve(stack, &stack.helper_image)
-            ),
-        );
+        let image = pod::images::resolve(stack, &stack.helper_image);
+        page.line(1, &format!("helper Jobs: {image}, {}", runs_as(None, &stack.helper_pod)));
     }
     for moved in &stack.moved {
         page.line(1, &format!("`{}` was renamed from `{}`", moved.to, moved.from));
@@ -166,7 +151,7 @@ fn write_tier(tier: &Tier, page: &mut TextBuffer) {
 
 fn heading(stack: &Stack, cluster: &Cluster) -> String {
     let engine = driver(cluster.engine);
-    let counts = engine.info().engine_counts.iter().map(|it| match it.kind {
+    let counts = engine.info().engine_counts.iter().map(|setting| match setting.kind {
         CountKind::SchemaReplicas => format!("schema replication {}", cluster.schema_replication),
         CountKind::DataReplicas => format!("data replication {}", cluster.data_replication),
         CountKind::Voters => count(cluster.voters as usize, engine.info().terms.voter),
@@ -188,11 +173,12 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     }
     let group = driver(cluster.engine).info().terms.group;
     for (name, database) in &cluster.databases {
-        let groups = database.groups.map(|it| format!(", {}", count(it as usize, group)));
+        let groups = database.groups.map(|groups| format!(", {}", count(groups as usize, group)));
         let options =
             database.options.iter().map(|(name, value)| [", ", name, " ", value].concat());
-        let keep =
-            database.retention_days.map(|it| format!(", retention {}", count(it as usize, "day")));
+        let keep = database
+            .retention_days
+            .map(|days| format!(", retention {}", count(days as usize, "day")));
         page.line(
             1,
             &format!(
@@ -207,7 +193,8 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     }
     page.line(1, &format!("client access: {}", clients(cluster)));
     if !cluster.expose.ports.is_empty() {
-        let words: Vec<&str> = cluster.expose.ports.iter().map(|it| it.as_str()).collect();
+        let words: Vec<&str> =
+            cluster.expose.ports.iter().map(|protocol| protocol.as_str()).collect();
         page.line(1, &format!("client protocols: {}", words.join(", ")));
     }
     page.pairs(1, "client Service annotations:", &cluster.expose.annotations);
@@ -219,9 +206,7 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
         page.line(1, &format!("metrics discovery: {}", metrics.discovery.as_str()));
         page.pairs(1, "PodMonitor labels:", &metrics.labels);
     }
-    if let Some((_, policy)) =
-        tsinfra_planning::desired::services::network_policy::object(stack, cluster)
-    {
+    if let Some((_, policy)) = network_policy::object(stack, cluster) {
         page.line(1, &format!("network policy: {}", policy.summary));
     }
     if let Some(secret) = cluster.tls_secret() {
@@ -368,7 +353,7 @@ fn taint(toleration: &Toleration) -> String {
     let Toleration { key, value, effect, toleration_seconds, .. } = toleration;
     let value = value.as_ref().map(|value| format!("={value}"));
     let effect = effect.as_ref().map(|effect| format!(":{effect}"));
-    let duration = toleration_seconds.map(|it| format!(" for {}", seconds(it.unsigned_abs())));
+    let duration = toleration_seconds.map(|time| format!(" for {}", seconds(time.unsigned_abs())));
     format!(
         "taint {}{}{}{}",
         key.as_deref().unwrap_or("<any key>"),
@@ -384,5 +369,36 @@ fn clients(cluster: &Cluster) -> String {
         ExposeKind::NodePort(Some(port)) => format!("NodePort {port} on every node"),
         ExposeKind::NodePort(None) => "a NodePort assigned by Kubernetes".to_owned(),
         ExposeKind::LoadBalancer => "a LoadBalancer Service".to_owned(),
+    }
+}
+
+/// Writes `[unattended]` and the schedules that depend on it.
+fn write_unattended(stack: &Stack, page: &mut TextBuffer) {
+    let Some(unattended) = &stack.unattended else { return };
+    page.blank_line();
+    let every = seconds(unattended.every_seconds);
+    page.line(0, &format!("Unattended runs: every {every}, image {}", unattended.image));
+    let allowed: Vec<&str> = unattended.allow.iter().copied().map(Repair::as_str).collect();
+    let allowed = if allowed.is_empty() { "nothing".to_owned() } else { allowed.join(", ") };
+    page.line(1, &format!("allow: {allowed}"));
+    let window = unattended.window.as_ref().map_or("any time".to_owned(), ToString::to_string);
+    page.line(1, &format!("maintenance window: {window}"));
+    if unattended.allow.contains(&Repair::ReplaceMember) {
+        let delay = seconds(unattended.replace_after_seconds);
+        page.line(1, &format!("replace a member {delay} after its Node is deleted"));
+    }
+    let zone = &unattended.timezone;
+    for backup in stack.backups.values() {
+        for (task, schedule) in [("backup", &backup.schedule), ("drill", &backup.drill)] {
+            if let Some(schedule) = schedule {
+                page.line(1, &format!("{task} of {}: `{schedule}` in {zone}", backup.address()));
+            }
+        }
+    }
+    if let Some(secret) = &unattended.notify_secret {
+        page.line(1, &format!("webhook from Secret `{secret}`"));
+    }
+    if !unattended.pull_secrets.is_empty() {
+        page.line(1, &format!("image pull secrets: {}", unattended.pull_secrets.join(", ")));
     }
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
-use tsinfra_model::plan::operation::Operation;
 
 use tsinfra_execution::apply::lock_guard::LockRequest;
 use tsinfra_execution::apply::{
     ApplyOutcome, {self},
 };
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT};
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
 use tsinfra_planning::survey::{

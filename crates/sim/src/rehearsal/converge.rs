@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use tsinfra_model::plan::operation::Operation;
 
 use tsinfra_execution::apply::{ApplyOutcome, StepOutcome};
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::{Plan, Refusal};
 use tsinfra_model::stack::Stack;

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tsinfra_model::plan::operation::Operation;
 
 use db_engine::drivers::driver;
 use db_engine::engine::CountKind;
 use tsinfra_model::k8s::object::{Kind, Labels};
 use tsinfra_model::observed::{ListRequest, Observed, ReadScope};
 use tsinfra_model::plan::effect::StepEffect;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Action, Step, StepId};
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tsinfra_model::plan::operation::Operation;
 
 use db_engine::cluster::{Role, ScaleOut, version_numbers};
 use db_engine::drivers::driver;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::plan::PlanPurpose;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{
     LocalVolume, Pool, PrepareMode, Reclaim, ResourceMove, Stack, Storage, Tier, TierKind,

@@ -2,14 +2,13 @@
 
 use clap::Args;
 
+use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::CommandError;
 use crate::cli::input::source;
-use crate::cli::options::{StackArgument, TargetOptions};
+use crate::cli::options::StackArgument;
 use crate::cli::output::screen::Screen;
-use crate::cli::worlds::{
-    AccessMode, AnyWorld, {self},
-};
-use crate::language::is_dns_label;
+use crate::cli::value_parsers::stack_name;
+use crate::cli::worlds::{self, AccessMode, AnyWorld};
 use crate::plan::invocation::Invocation;
 use crate::stack::Target;
 
@@ -22,12 +21,6 @@ pub(crate) struct StackChoice {
     pub(super) name: Option<String>,
 }
 
-fn stack_name(text: &str) -> Result<String, String> {
-    is_dns_label(text)
-        .then(|| text.to_owned())
-        .ok_or_else(|| "use the `name` in the stack's `[stack]`".to_owned())
-}
-
 pub(super) struct StackIdentity {
     pub(super) name: String,
     pub(super) namespace: String,
@@ -36,10 +29,9 @@ pub(super) struct StackIdentity {
 }
 
 impl StackChoice {
-    pub(super) fn read(&self, flags: &TargetOptions) -> Result<StackIdentity, CommandError> {
+    pub(super) fn read(&self, env: &CommandEnv) -> Result<StackIdentity, CommandError> {
         let Some(name) = self.name.clone() else {
-            let source::StackSource { stack, invocation, .. } =
-                source::stack(&self.file.stack, flags)?;
+            let source::StackSource { stack, invocation, .. } = env.read_stack(&self.file.stack)?;
             return Ok(StackIdentity {
                 name: stack.name,
                 namespace: stack.namespace,
@@ -48,7 +40,7 @@ impl StackChoice {
             });
         };
         let (mut namespace, mut target) = (name.clone(), Target::default());
-        source::override_target(&mut namespace, &mut target, flags)?;
+        source::override_target(&mut namespace, &mut target, &env.target)?;
         Ok(StackIdentity { name, namespace, target, invocation: Invocation::default() })
     }
 }

@@ -3,13 +3,13 @@
 //! The selection is derived from the step, so the planner cannot omit it, and it also covers plans that earlier
 //! releases saved.
 
-use crate::backup::task::BackupTask;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
 use db_engine::engine::{MemberState, Topology};
 
 use super::{Action, Expect, Step, StepId, StepName, Until};
+use crate::backup::task::BackupTask;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupSelection<'a> {

@@ -1,8 +1,8 @@
 //! Orders the operations of `tsinfra stop`, `start` and `vacate`.
 
 use std::collections::BTreeSet;
-use tsinfra_model::plan::operation::Maintenance;
 
+use tsinfra_model::plan::operation::Maintenance;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::StepId;
 use tsinfra_model::wording::summarize_names;

@@ -1,6 +1,5 @@
 //! Chooses the steps that each operation contributes to a plan.
 
-use crate::planner::steps::repairs;
 use std::collections::BTreeSet;
 
 use tsinfra_model::plan::PlanPurpose;
@@ -19,6 +18,7 @@ use crate::planner::rules::storage::interrupted_destroy;
 use crate::planner::steps::backup::{commands, wipe_scratch};
 use crate::planner::steps::databases::{repair_replicas, unblock_database};
 use crate::planner::steps::ownership::{adopt, forget, take_over};
+use crate::planner::steps::repairs;
 use crate::planner::steps::storage::{expand_storage, helper_job, label_claims, rebind};
 use crate::planner::steps::teardown::delete_objects;
 use crate::planner::{rules, state};

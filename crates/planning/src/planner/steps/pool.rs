@@ -1,6 +1,5 @@
 //! Decides whether each pool is scaled in, started, updated or recovered, and adds the steps that create and update objects.
 
-use crate::planner::steps::repairs;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -22,7 +21,7 @@ use crate::planner::steps::provision::partial_join;
 use crate::planner::steps::restart::recreate_set;
 use crate::planner::steps::restart::rolling_restart::RollingRestart;
 use crate::planner::steps::scale_in::shrink_pool;
-use crate::planner::steps::{stateful_set, waits};
+use crate::planner::steps::{repairs, stateful_set, waits};
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 /// Adds the steps that create and update objects other than StatefulSets, and a wait for the volumes of each storage tier.

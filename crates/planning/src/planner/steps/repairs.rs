@@ -4,23 +4,21 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use tsinfra_model::k8s::kinds::KindPhase;
-
+use tsinfra_model::k8s::object::{
+    ANNOTATION_CERTIFICATES, ANNOTATION_ONLINE_REVISIONS, ANNOTATION_PENDING_RESTART,
+    ANNOTATION_RENEWED, Kind, ObjectKey,
+};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::observed::certificates::served::ANNOTATION_PREVIOUS_EXPIRY;
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 use tsinfra_model::stack::Repair;
 
-use crate::desired::DesiredPool;
-use crate::desired::certificates;
+use crate::desired::{DesiredPool, certificates};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::members;
 use crate::planner::findings::Changes;
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
-use tsinfra_model::k8s::object::{
-    ANNOTATION_CERTIFICATES, ANNOTATION_ONLINE_REVISIONS, ANNOTATION_PENDING_RESTART,
-    ANNOTATION_RENEWED, Kind, ObjectKey,
-};
-use tsinfra_model::observed::certificates::served::ANNOTATION_PREVIOUS_EXPIRY;
 
 /// The prefix of the pod annotations that change with the content of a TLS Secret.
 const TLS_ANNOTATIONS: &str = "tsinfra.dev/tls-";

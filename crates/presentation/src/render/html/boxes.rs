@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::step::{Action, Risk, Step};
 
-use super::steps::{css_class, entry_index};
 use crate::render::sections::steps::StepEntry;
 
 /// The maximum number of boxes. More would be unreadable, and the transitive reduction compares all pairs.
@@ -20,8 +20,14 @@ const EDGES_MAX: usize = 300_000;
 /// The most rounds of comparing neighbours when grouping steps. Steps that differ only more edges away count as similar.
 const ROUNDS: usize = 12;
 
-/// The category of a step: its CSS class, the verb of its title, and the kind of its object.
-type StepCategory = (&'static str, String, Option<Kind>);
+/// The properties that similar steps share.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct StepCategory {
+    css_class: &'static str,
+    /// The first word of the title.
+    verb: String,
+    kind: Option<Kind>,
+}
 
 /// The dependency graph of the entries in the step list.
 pub(super) struct EntryGraph {
@@ -43,7 +49,8 @@ impl EntryGraph {
         let category = |entry: &StepEntry<'_>| {
             let step = &plan.steps[entry.steps[0]];
             let verb = entry.title.split(' ').next().unwrap_or_default().to_owned();
-            (css_class(step), verb, step.action.object().map(|it| it.kind))
+            let kind = step.action.object().map(|key| key.kind);
+            StepCategory { css_class: css_class(step), verb, kind }
         };
         let before = |entry: &StepEntry<'_>| {
             entry.after.iter().map(|number| entry_index(*number, entries)).collect()
@@ -66,10 +73,10 @@ impl EntryGraph {
         let mut categories = numbered(layers.iter().zip(&self.categories));
         for _ in 0..ROUNDS {
             let of = |neighbours: &BTreeSet<usize>| {
-                neighbours.iter().map(|it| categories[*it]).collect::<BTreeSet<_>>()
+                neighbours.iter().map(|entry| categories[*entry]).collect::<BTreeSet<_>>()
             };
             let finer = (0..categories.len())
-                .map(|it| (categories[it], of(&self.before[it]), of(&dependents[it])));
+                .map(|entry| (categories[entry], of(&self.before[entry]), of(&dependents[entry])));
             let finer = numbered(finer);
             let is_done = finer.iter().max() == categories.iter().max();
             categories = finer;
@@ -84,15 +91,18 @@ impl EntryGraph {
     /// Merges the boxes that have the same CSS class and the same direct dependencies and dependents.
     fn merged(&self, boxes: Vec<StepBox>) -> Vec<StepBox> {
         let after: Vec<BTreeSet<usize>> =
-            boxes.iter().map(|it| it.after.iter().copied().collect()).collect();
+            boxes.iter().map(|step_box| step_box.after.iter().copied().collect()).collect();
         let before = transitive_reduction(&after);
         let dependents = reversed(&before);
-        let effect = |it: usize| self.categories[boxes[it].entries[0]].0;
-        let same = numbered((0..boxes.len()).map(|it| (&before[it], &dependents[it], effect(it))));
+        let effect = |index: usize| self.categories[boxes[index].entries[0]].css_class;
+        let same = numbered(
+            (0..boxes.len()).map(|index| (&before[index], &dependents[index], effect(index))),
+        );
         let mut merged = group_into_boxes(&before, &same);
-        for it in &mut merged {
-            it.entries = it.entries.iter().flat_map(|one| &boxes[*one].entries).copied().collect();
-            it.entries.sort_unstable();
+        for step_box in &mut merged {
+            step_box.entries =
+                step_box.entries.iter().flat_map(|index| &boxes[*index].entries).copied().collect();
+            step_box.entries.sort_unstable();
         }
         merged
     }
@@ -102,7 +112,9 @@ impl EntryGraph {
 fn group_into_boxes(before: &[BTreeSet<usize>], numbers: &[usize]) -> Vec<StepBox> {
     let layers = layers(before);
     let mut groups: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-    numbers.iter().enumerate().for_each(|(entry, it)| groups.entry(*it).or_default().push(entry));
+    for (entry, number) in numbers.iter().enumerate() {
+        groups.entry(*number).or_default().push(entry);
+    }
     let mut groups: Vec<Vec<usize>> = groups.into_values().collect();
     groups.sort_by_key(|group| (layers[group[0]], group[0]));
     let mut box_of_entry = vec![0; before.len()];
@@ -110,7 +122,11 @@ fn group_into_boxes(before: &[BTreeSet<usize>], numbers: &[usize]) -> Vec<StepBo
         group.iter().for_each(|entry| box_of_entry[*entry] = at);
     }
     let after = |group: &Vec<usize>| -> BTreeSet<usize> {
-        group.iter().flat_map(|entry| &before[*entry]).map(|it| box_of_entry[*it]).collect()
+        group
+            .iter()
+            .flat_map(|entry| &before[*entry])
+            .map(|dependency| box_of_entry[*dependency])
+            .collect()
     };
     let boxes = groups
         .into_iter()
@@ -122,7 +138,7 @@ fn group_into_boxes(before: &[BTreeSet<usize>], numbers: &[usize]) -> Vec<StepBo
 fn layers(before: &[BTreeSet<usize>]) -> Vec<usize> {
     let mut layers: Vec<usize> = Vec::with_capacity(before.len());
     for all in before {
-        layers.push(all.iter().map(|it| layers[*it] + 1).max().unwrap_or(0));
+        layers.push(all.iter().map(|dependency| layers[*dependency] + 1).max().unwrap_or(0));
     }
     layers
 }
@@ -131,7 +147,8 @@ fn transitive_reduction(before: &[BTreeSet<usize>]) -> Vec<BTreeSet<usize>> {
     let mut earlier: Vec<BTreeSet<usize>> = Vec::with_capacity(before.len());
     let mut transitive_reduction = Vec::with_capacity(before.len());
     for all in before {
-        let implied: BTreeSet<usize> = all.iter().flat_map(|it| &earlier[*it]).copied().collect();
+        let implied: BTreeSet<usize> =
+            all.iter().flat_map(|dependency| &earlier[*dependency]).copied().collect();
         transitive_reduction.push(all - &implied);
         earlier.push(all | &implied);
     }
@@ -142,9 +159,9 @@ fn transitive_reduction(before: &[BTreeSet<usize>]) -> Vec<BTreeSet<usize>> {
 fn reversed(before: &[BTreeSet<usize>]) -> Vec<BTreeSet<usize>> {
     let mut dependents = vec![BTreeSet::new(); before.len()];
     for (at, all) in before.iter().enumerate() {
-        all.iter().for_each(|it| {
-            dependents[*it].insert(at);
-        });
+        for dependency in all {
+            dependents[*dependency].insert(at);
+        }
     }
     dependents
 }
@@ -157,4 +174,24 @@ fn numbered<T: Ord>(values: impl Iterator<Item = T>) -> Vec<usize> {
         *known.entry(value).or_insert(next)
     };
     values.map(number).collect()
+}
+
+/// Returns the index of the entry that contains the step with this number.
+pub(super) fn entry_index(number: usize, all: &[StepEntry<'_>]) -> usize {
+    all.partition_point(|entry| entry.first <= number).saturating_sub(1)
+}
+
+/// Returns a step's CSS class, which shows whether it creates, changes, deletes or only waits.
+pub(super) fn css_class(step: &Step) -> &'static str {
+    let is_restart = step.action.object().is_some_and(|key| key.kind == Kind::Pod);
+    match step.action {
+        _ if step.risk == Risk::Deletes => "goes",
+        Action::Create { .. } => "comes",
+        Action::Await => "waits",
+        Action::Delete { .. } if !is_restart => "goes",
+        Action::DeleteEmptySet { .. }
+        | Action::Purge { .. }
+        | Action::DeleteCompletedJob { .. } => "goes",
+        _ => "changes",
+    }
 }

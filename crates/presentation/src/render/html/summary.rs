@@ -6,8 +6,8 @@ use tsinfra_model::wording::{capitalized, format_thousands};
 
 use super::words::{name, prose};
 use crate::render::paint::Paint;
-use crate::render::plan::{deleted_amount, heading, moved_amount, no_changes, refusals_heading};
-use crate::render::sections::impact;
+use crate::render::plan::{heading, no_changes, refusals_heading};
+use crate::render::sections::impact::{self, deleted_amount, moved_amount};
 use crate::render::text::unwrap_lines;
 
 pub(super) fn title(plan: &Plan) -> String {
@@ -67,7 +67,7 @@ fn verdict(plan: &Plan) -> Markup {
 /// Renders the totals, most important first.
 fn totals(plan: &Plan) -> Markup {
     let sum = plan.summary();
-    let number = |it: usize| format_thousands(u64::try_from(it).unwrap_or(u64::MAX));
+    let number = |count: usize| format_thousands(u64::try_from(count).unwrap_or(u64::MAX));
     let always = matches!(plan.purpose, PlanPurpose::Apply | PlanPurpose::Destroy);
     let objects = [
         (sum.add, "to add", always, "comes"),

@@ -1,11 +1,10 @@
 //! The summary of restarts, downtime, data loss and duration that ends a plan, both in text and in HTML.
 
-use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::impact::Impact;
+use tsinfra_model::plan::{Plan, PlanSummary};
 use tsinfra_model::wording::summarize_names;
 
-use crate::render::plan::{deleted_amount, moved_amount};
-use crate::render::text::{count, seconds, wrap};
+use crate::render::text::{bytes, count, paragraph, seconds};
 
 const LABEL_WIDTH: usize = 15;
 
@@ -16,7 +15,7 @@ pub(crate) fn text(plan: &Plan) -> String {
     }
     let lines = rows(plan, &plan.impact()).map(|(label, value)| {
         let first = format!("  {:LABEL_WIDTH$}", format!("{label}:"));
-        wrap(&value, &first, &" ".repeat(first.len())) + "\n"
+        paragraph(&value, &first, &" ".repeat(first.len()))
     });
     // A refused change may have no steps, so the summary of a blocked plan is only a lower bound.
     let scope = if plan.refusals.is_empty() {
@@ -34,7 +33,7 @@ pub(crate) fn rows(plan: &Plan, impact: &Impact) -> [(&'static str, String); 6] 
     let irreversible = impact
         .irreversible
         .as_ref()
-        .map(|it| format!("from step {}, because {}", it.number, it.reason));
+        .map(|step| format!("from step {}, because {}", step.number, step.reason));
     [
         ("Restarts", or_none(impact.restarts > 0, count(impact.restarts, "member"))),
         ("Downtime", disruption(impact).unwrap_or_else(|| "none expected".to_owned())),
@@ -64,8 +63,11 @@ pub(crate) fn disruption(impact: &Impact) -> Option<String> {
     });
     let during =
         [(impact.interrupting_restarts, "restart"), (impact.interrupting_moves, "data move")];
-    let during: Vec<String> =
-        during.iter().filter(|it| it.0 > 0).map(|(number, what)| count(*number, what)).collect();
+    let during: Vec<String> = during
+        .iter()
+        .filter(|(number, _)| *number > 0)
+        .map(|(number, what)| count(*number, what))
+        .collect();
     let failures = (!during.is_empty())
         .then(|| format!("some reads and writes can fail during {}", during.join(" and ")));
     let parts: Vec<String> = [stopped, down, failures].into_iter().flatten().collect();
@@ -77,5 +79,25 @@ fn format_estimate(time: u64) -> String {
     match time {
         ..45 => "less than 1m".to_owned(),
         _ => format!("about {}", seconds(time.saturating_add(30) / 60 * 60)),
+    }
+}
+
+pub fn moved_amount(sum: &PlanSummary) -> String {
+    match (sum.bytes_moved, sum.moves_unknown_amount) {
+        (0, true) => "an unknown amount".to_owned(),
+        (known, true) => format!("{} plus an unknown amount", bytes(known)),
+        (known, false) => bytes(known),
+    }
+}
+
+/// Formats the amount of data that a plan deletes. A volume counts with its full capacity, because its usage is unknown.
+pub fn deleted_amount(sum: &PlanSummary) -> String {
+    let volumes =
+        format!("{} ({})", count(sum.volumes_deleted, "volume"), bytes(sum.bytes_deleted));
+    match (sum.volumes_deleted, sum.deletes_unknown_amount) {
+        (0, true) => "an unknown amount".to_owned(),
+        (0, false) => bytes(0),
+        (_, true) => format!("{volumes} plus an unknown amount in the database"),
+        (_, false) => volumes,
     }
 }

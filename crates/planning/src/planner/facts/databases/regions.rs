@@ -10,7 +10,6 @@ pub mod separation;
 pub mod shares;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use tsinfra_model::plan::operation::Operation;
 
 use db_engine::cluster::{EngineKind, ScaleOut};
 use db_engine::drivers::driver;
@@ -26,6 +25,7 @@ use db_engine::placement::replica_map::ReplicaMap;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::region_impact::RegionImpact;
 use tsinfra_model::plan::region_impact::leaders::LeaderCounts;
 use tsinfra_model::stack::Stack;

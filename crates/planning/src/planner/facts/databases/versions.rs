@@ -1,9 +1,10 @@
 //! The database versions that members run, and whether those versions interoperate.
 
+use std::collections::BTreeMap;
+
 use db_engine::cluster::version_numbers;
 use db_engine::drivers::driver;
 use db_engine::engine::Topology;
-use std::collections::BTreeMap;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::names;

@@ -3,7 +3,6 @@
 pub mod online_settings;
 
 use std::collections::BTreeSet;
-use tsinfra_model::plan::operation::Operation;
 
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
@@ -13,6 +12,7 @@ use tsinfra_model::k8s::object::{
 };
 use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Member};
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::stack::Cluster;
 
 use crate::desired::{DesiredCluster, DesiredPool, members};

@@ -1,11 +1,11 @@
 //! Keeps an apply away from stopped clusters. Only `tsinfra start` starts them, and changes to them are refused until then.
 
 use std::collections::BTreeSet;
-use tsinfra_model::plan::operation::Operation;
 
 use tsinfra_model::k8s::object::{LABEL_STOPPED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::observed::shutdown::Shutdown;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::{Address, ObjectOwners, Selection};
 use tsinfra_model::plan::{Change, FieldChange, Plan, PlanPurpose, Refusal};

@@ -2,10 +2,10 @@
 //! once the pods are Pending.
 
 use std::collections::BTreeSet;
-use tsinfra_model::plan::operation::Operation;
 
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{Pool, Stack};
 use tsinfra_model::wording::bytes;

@@ -1,16 +1,15 @@
 //! Plans one backup: the cut, the upload, the manifest and retention.
 
 use std::collections::BTreeSet;
-use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::stack::BackupRequest;
 
 use db_engine::drivers::driver;
 use db_engine::engine::host;
 use tsinfra_model::backup::catalog::BackupSummary;
 use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::backup::{cache, retention};
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Risk, StepId};
-use tsinfra_model::stack::BackupSpec;
+use tsinfra_model::stack::{BackupRequest, BackupSpec};
 use tsinfra_model::wording::{count, summarize_names};
 
 use super::chain::TaskChain;

@@ -2,20 +2,18 @@
 //! stack sets `before_risky_steps`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use tsinfra_model::backup::task::BackupTask;
-use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::plan::step::Risk;
-use tsinfra_model::stack::BackupRequest;
 
 use db_engine::engine::TopologyPart;
 use tsinfra_model::backup::cache;
 use tsinfra_model::backup::catalog::BackupSummary;
+use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::k8s::object::{LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::plan::effect::StepEffect;
 use tsinfra_model::plan::impact::why_irreversible;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::plan::step::{Action, StepId};
-use tsinfra_model::stack::BackupSpec;
+use tsinfra_model::plan::step::{Action, Risk, StepId};
+use tsinfra_model::stack::{BackupRequest, BackupSpec};
 use tsinfra_model::wording::approximate_duration;
 
 use super::create;

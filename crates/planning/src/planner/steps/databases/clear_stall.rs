@@ -1,11 +1,11 @@
 //! Clears stalled replication: one step lowers the size of WAL files for a moment, and the next step restores it.
 
 use std::collections::BTreeSet;
-use tsinfra_model::stack::Repair;
 
 use db_engine::drivers::driver;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
+use tsinfra_model::stack::Repair;
 
 use crate::desired::DesiredCluster;
 use crate::planner::draft::PlanDraft;

@@ -1,13 +1,13 @@
 //! Plans `forget` and `eject`, which stop managing objects and change only their labels.
 
 use std::collections::BTreeSet;
-use tsinfra_model::plan::operation::Operation;
 
 use db_engine::drivers::driver;
 use tsinfra_model::inventory::InventoryItem;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::labels::{OWNERSHIP_LABELS, Relabeling, is_tsinfra_label};
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::{Address, ObjectOwner, ObjectOwners, Selection};
 use tsinfra_model::plan::{Change, ChangeOperation};

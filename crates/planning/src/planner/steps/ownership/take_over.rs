@@ -7,7 +7,6 @@
 mod patches;
 
 use std::collections::BTreeSet;
-use tsinfra_model::plan::operation::Operation;
 
 use serde_json::json;
 use tsinfra_model::inventory::Inventory;
@@ -16,6 +15,7 @@ use tsinfra_model::observed::Observed;
 use tsinfra_model::observed::foreign::{
     is_foreign_set, {self},
 };
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};

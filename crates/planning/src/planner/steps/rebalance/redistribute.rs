@@ -1,7 +1,6 @@
 //! Plans region moves and reports their impact during scale-out and scale-in.
 
 use std::collections::BTreeSet;
-use tsinfra_model::stack::Repair;
 
 use db_engine::cluster::ScaleOut;
 use db_engine::drivers::driver;
@@ -9,6 +8,7 @@ use db_engine::placement::evacuate::EvacuationError;
 use tsinfra_model::observed::ReplicaMapView;
 use tsinfra_model::plan::region_impact::{MoveSummary, RegionImpact};
 use tsinfra_model::plan::step::StepId;
+use tsinfra_model::stack::Repair;
 
 use crate::desired::DesiredCluster;
 use crate::planner::draft::PlanDraft;

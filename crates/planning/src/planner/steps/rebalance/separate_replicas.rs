@@ -1,7 +1,6 @@
 //! Moves replicas apart in a cluster with `spread`. IoTDB and TDengine place new replicas without regard to nodes or zones.
 
 use std::collections::BTreeSet;
-use tsinfra_model::plan::operation::Operation;
 
 use db_engine::cluster::ScaleOut;
 use db_engine::drivers::driver;
@@ -9,6 +8,7 @@ use db_engine::placement::fill::PlacementGoal;
 use db_engine::placement::separate::separate;
 use db_engine::placement::separation::Separation;
 use db_engine::placement::separation_loss::FailureDomain;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::wording::{count, summarize_names};
 
 use crate::desired::DesiredCluster;

@@ -3,7 +3,6 @@
 //!
 //! Only the user can declare the loss permanent, with `tsinfra replace`, which gives consent for the pod.
 
-use crate::planner::steps::repairs;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -33,7 +32,7 @@ use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::failed_members;
 use crate::planner::steps::replace::force_removal::{force_removal, mark_claims};
 use crate::planner::steps::replace::lost_volumes::{delete_claims_and_pod, must_delete};
-use crate::planner::steps::{stateful_set, waits};
+use crate::planner::steps::{repairs, stateful_set, waits};
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
 
 /// Refuses to replace a member if the seed node is down, because the new member must join through the seed node.

@@ -1,8 +1,6 @@
 //! Transfers leadership before the leader's pod is deleted, unless the pod delays its own shutdown. An election while a voter's
 //! DNS name does not resolve never completes, and the database stops responding.
 
-use crate::planner::facts::databases::versions;
-use crate::planner::steps::repairs;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
@@ -14,7 +12,9 @@ use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 
 use crate::desired::DesiredPool;
 use crate::planner::draft::PlanDraft;
+use crate::planner::facts::databases::versions;
 use crate::planner::input::PlanInput;
+use crate::planner::steps::repairs;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
 /// The fewest voting members that keep a majority while one restarts. With fewer, a restart leaves the cluster leaderless.

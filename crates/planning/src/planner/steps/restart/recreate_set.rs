@@ -9,7 +9,6 @@
 //! the meantime would be re-created with fewer replicas than pods. The dry run uses the old size, because Kubernetes would reject
 //! the new size without validating the rest.
 
-use crate::planner::steps::repairs;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
@@ -27,9 +26,9 @@ use crate::planner::facts::storage::expansion::{
     SizeChange, {self},
 };
 use crate::planner::input::PlanInput;
-use crate::planner::steps::stateful_set;
 use crate::planner::steps::storage::expand_storage;
 use crate::planner::steps::teardown::remove::delete_step;
+use crate::planner::steps::{repairs, stateful_set};
 
 const ORPHAN_TIMEOUT_SECONDS: u64 = 120;
 

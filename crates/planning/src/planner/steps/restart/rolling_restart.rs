@@ -4,7 +4,6 @@
 //! Kubernetes would continue as soon as a pod is Ready, when its regions may not be running or may have no leader. The trade-off
 //! is that a manual edit of a StatefulSet does not restart any pod.
 
-use crate::planner::steps::repairs;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -28,6 +27,7 @@ use crate::planner::facts::membership::{dead_member, seed};
 use crate::planner::facts::{self};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{quorum, rollout};
+use crate::planner::steps::repairs;
 use crate::planner::steps::restart::full_restart::{OldPod, recreate_pod, restart_all};
 use crate::planner::steps::restart::handover;
 use crate::planner::steps::waits::{

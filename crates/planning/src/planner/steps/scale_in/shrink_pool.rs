@@ -1,7 +1,6 @@
 //! Scale-in, one member at a time from the highest ordinal. Each member is drained and removed from the database, then the
 //! StatefulSet is scaled down, then the member's PVCs are deleted (safety rules 2, 6 and 7).
 
-use crate::planner::steps::repairs;
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
@@ -23,7 +22,7 @@ use crate::planner::input::PlanInput;
 use crate::planner::steps::scale_in::drain::{
     remove_one_at_a_time, {self},
 };
-use crate::planner::steps::{stateful_set, waits};
+use crate::planner::steps::{repairs, stateful_set, waits};
 
 /// Adds the steps that scale in a pool. Later steps wait for the final update of the pool's StatefulSet.
 pub fn steps(

@@ -5,11 +5,11 @@
 //! is needed: a StatefulSet or PVC with the old size shows that the expansion is incomplete.
 
 use std::collections::{BTreeMap, BTreeSet};
-use tsinfra_model::stack::Repair;
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Step, StepId, Until};
+use tsinfra_model::stack::Repair;
 
 use crate::desired::DesiredPool;
 use crate::planner::draft::{PlanDraft, after_reconcile};

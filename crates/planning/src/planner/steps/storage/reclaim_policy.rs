@@ -2,11 +2,10 @@
 //!
 //! The StorageClass comes last. Until then it differs from the tier, so the next plan continues an interrupted change.
 
-use crate::planner::steps::repairs;
 use std::collections::{BTreeMap, BTreeSet};
-use tsinfra_model::names;
 
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_TIER, ObjectKey};
+use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::volume::held_claim_uid;
 use tsinfra_model::plan::rule::Rule;
@@ -20,6 +19,7 @@ use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
 use crate::planner::refusal::RefusalDraft;
+use crate::planner::steps::repairs;
 use crate::planner::steps::teardown::remove::delete_step;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
