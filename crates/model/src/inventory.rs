@@ -248,7 +248,9 @@ impl Inventory {
             },
             "data": { STATE_KEY: plain },
         });
-        for (name, cluster) in self.clusters.iter().filter(|(_, it)| !it.cluster_id.is_empty()) {
+        for (name, cluster) in
+            self.clusters.iter().filter(|(_, cluster)| !cluster.cluster_id.is_empty())
+        {
             map["data"][Self::cluster_id_key(name)] = json!(cluster.cluster_id);
         }
         let inherited =

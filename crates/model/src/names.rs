@@ -249,17 +249,18 @@ impl NameIndex {
 
     /// Returns the names of any inherited pool of a cluster. Its `cluster_name` and `ports` apply to all pools of the cluster.
     pub fn inherited(&self, cluster: &str) -> Option<&ResourceNames> {
-        self.custom().find(|it| it.is_inherited && it.cluster == cluster)
+        self.custom().find(|names| names.is_inherited && names.cluster == cluster)
     }
 
     pub fn is_inherited(&self, set: &str) -> bool {
-        self.custom_set(set).is_some_and(|it| it.is_inherited)
+        self.custom_set(set).is_some_and(|names| names.is_inherited)
     }
 
     /// Records the object names of one pool of `stack`. Names that equal tsinfra's defaults are not stored.
     pub fn record(&mut self, stack: &str, names: ResourceNames) {
-        let others =
-            self.custom().filter(|it| it.cluster != names.cluster || it.pool != names.pool);
+        let others = self
+            .custom()
+            .filter(|other| other.cluster != names.cluster || other.pool != names.pool);
         let mut pools: Vec<ResourceNames> = others.cloned().collect();
         if names != ResourceNames::conventional(stack, &names.cluster, &names.pool) {
             pools.push(names);
@@ -268,7 +269,8 @@ impl NameIndex {
     }
 
     pub fn retain_clusters(&mut self, keep: impl Fn(&str) -> bool) {
-        *self = self.custom().filter(|it| keep(&it.cluster)).cloned().collect::<Vec<_>>().into();
+        *self =
+            self.custom().filter(|names| keep(&names.cluster)).cloned().collect::<Vec<_>>().into();
     }
 
     fn custom(&self) -> impl Iterator<Item = &ResourceNames> {
@@ -290,19 +292,19 @@ impl NameIndex {
 
     pub fn set_name(&self, cluster: &str, pool: &str) -> String {
         let custom = self.custom_pool(cluster, pool);
-        custom.map_or_else(|| conventional_name(cluster, pool), |it| it.stateful_set.clone())
+        custom.map_or_else(|| conventional_name(cluster, pool), |names| names.stateful_set.clone())
     }
 
     /// Returns the cluster names that a StatefulSet's name could contain, shortest first. The default name `CLUSTER-POOL` is
     /// ambiguous, because both halves may contain hyphens.
     pub fn possible_clusters<'a>(&'a self, set: &'a ObjectKey) -> impl Iterator<Item = &'a str> {
-        let custom = self.custom_set(&set.name).map(|it| it.cluster.as_str());
+        let custom = self.custom_set(&set.name).map(|names| names.cluster.as_str());
         let prefixes = splits(&set.name).map(|(cluster, _)| cluster);
         prefixes.filter(move |name| custom.is_none() && !name.ends_with('-')).chain(custom)
     }
 
     fn service_name<'a>(&'a self, set: &'a str) -> &'a str {
-        self.custom_set(set).map_or(set, |it| &it.service)
+        self.custom_set(set).map_or(set, |names| &names.service)
     }
 
     pub fn service(&self, set: &ObjectKey) -> ObjectKey {
@@ -311,8 +313,8 @@ impl NameIndex {
 
     /// Returns the StatefulSet that would use `service` as its headless Service, judging by name only.
     pub fn set_of_service(&self, service: &ObjectKey) -> Option<ObjectKey> {
-        let custom = self.custom().find(|it| it.service == service.name);
-        let set = custom.map_or(&service.name, |it| &it.stateful_set);
+        let custom = self.custom().find(|names| names.service == service.name);
+        let set = custom.map_or(&service.name, |names| &names.stateful_set);
         (self.service_name(set) == service.name)
             .then(|| beside(service, Kind::StatefulSet, set.clone()))
     }
@@ -320,7 +322,7 @@ impl NameIndex {
     /// Returns the DNS domain of a StatefulSet's members. A member's address is `POD.DOMAIN`.
     pub fn member_domain(&self, set: &str, namespace: &str, cluster_domain: &str) -> String {
         let service = self.service_name(set);
-        match self.custom_set(set).and_then(|it| it.address_suffix.as_ref()) {
+        match self.custom_set(set).and_then(|names| names.address_suffix.as_ref()) {
             Some(suffix) => format!("{service}{suffix}"),
             None => format!("{service}.{namespace}.svc.{cluster_domain}"),
         }
@@ -332,12 +334,12 @@ impl NameIndex {
     }
 
     fn template_name(&self, set: &str, content: VolumeContent) -> &str {
-        self.custom_set(set).map_or(content.as_str(), |it| it.claim_template(content))
+        self.custom_set(set).map_or(content.as_str(), |names| names.claim_template(content))
     }
 
     /// Returns what the PVCs from one of a StatefulSet's volume claim templates store: data or the write-ahead log.
     pub fn content_of_template(&self, set: &str, template: &str) -> Option<VolumeContent> {
-        VolumeContent::ALL.into_iter().find(|it| self.template_name(set, *it) == template)
+        VolumeContent::ALL.into_iter().find(|content| self.template_name(set, *content) == template)
     }
 
     pub fn claim_template<'a>(&self, set: &'a Value, content: VolumeContent) -> Option<&'a Value> {

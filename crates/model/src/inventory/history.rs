@@ -84,10 +84,11 @@ impl History {
             // JSON needs six bytes for a control character.
             *text = text[..text.floor_char_boundary(TEXT_BYTES_MAX)].replace(char::is_control, " ");
         }
-        run.plan = run.plan.filter(|it| it.len() <= PLAN_BYTES_MAX);
-        let is_same =
-            |it: &RunEntry| it.id == run.id && (&it.actor, it.started) == (&run.actor, run.started);
-        if let Some(known) = self.runs.iter_mut().find(|it| is_same(it)) {
+        run.plan = run.plan.filter(|plan| plan.len() <= PLAN_BYTES_MAX);
+        let is_same = |known: &RunEntry| {
+            known.id == run.id && (&known.actor, known.started) == (&run.actor, run.started)
+        };
+        if let Some(known) = self.runs.iter_mut().find(|known| is_same(known)) {
             *known = RunEntry { plan: known.plan.take(), ..run };
             return known.id;
         }
@@ -103,6 +104,6 @@ impl History {
     }
 
     pub fn last_id(&self) -> u64 {
-        self.runs.last().map_or(0, |it| it.id)
+        self.runs.last().map_or(0, |run| run.id)
     }
 }

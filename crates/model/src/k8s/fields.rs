@@ -65,7 +65,7 @@ fn collect(
         (Value::Object(map), MergeStrategy::Granular) if !map.is_empty() => {
             for (name, child) in map {
                 path.0.push(PathElement::Field(name.clone()));
-                collect(path, child, counterpart.and_then(|it| it.get(name)), found);
+                collect(path, child, counterpart.and_then(|other| other.get(name)), found);
                 path.0.pop();
             }
         }
@@ -76,7 +76,7 @@ fn collect(
                 } else {
                     PathElement::keyed(keys, child)
                 };
-                let counterpart = counterpart.and_then(|it| element.step_into(it));
+                let counterpart = counterpart.and_then(|other| element.step_into(other));
                 path.0.push(element);
                 collect(path, child, counterpart, found);
                 path.0.pop();
@@ -105,8 +105,9 @@ fn is_server_field(depth: usize, in_metadata: bool, field: &str) -> bool {
     match depth {
         1 => matches!(field, "apiVersion" | "kind" | "status"),
         2 if in_metadata => {
-            let server_fields = SERVER_FIELDS.iter().filter_map(|it| it.strip_prefix(".metadata."));
-            server_fields.into_iter().any(|it| it == field)
+            let server_fields =
+                SERVER_FIELDS.iter().filter_map(|path| path.strip_prefix(".metadata."));
+            server_fields.into_iter().any(|name| name == field)
         }
         _ => false,
     }

@@ -236,7 +236,9 @@ pub fn at<'a>(value: &'a Value, pointer: &str) -> Option<&'a Value> {
         value = match value {
             // A linear search skips keys of a different length without reading them, which halves the time on large
             // stacks.
-            Value::Object(map) if map.len() <= SMALL_MAP => map.iter().find(|it| it.0 == name)?.1,
+            Value::Object(map) if map.len() <= SMALL_MAP => {
+                map.iter().find(|entry| entry.0 == name)?.1
+            }
             Value::Object(map) => map.get(name)?,
             Value::Array(list) => list.get(name.parse::<usize>().ok()?)?,
             _ => return None,

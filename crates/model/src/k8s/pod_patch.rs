@@ -44,13 +44,13 @@ pub fn merge(spec: &Value, patch: &Value) -> Option<Value> {
 /// which the API server rejects.
 fn clear_alternatives(spec: &mut PodSpec, patch: &PodSpec) {
     for volume in spec.volumes.iter_mut().flatten() {
-        if let Some(new) = patch.volumes.iter().flatten().find(|it| it.name == volume.name) {
+        if let Some(new) = patch.volumes.iter().flatten().find(|new| new.name == volume.name) {
             volume.clone_from(new);
         }
     }
     for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
         let mut patched = patch.containers.iter().chain(patch.init_containers.iter().flatten());
-        if let Some(new) = patched.find(|it| it.name == container.name) {
+        if let Some(new) = patched.find(|new| new.name == container.name) {
             clear_in_container(container, new);
         }
     }
@@ -58,12 +58,15 @@ fn clear_alternatives(spec: &mut PodSpec, patch: &PodSpec) {
 
 fn clear_in_container(container: &mut Container, patch: &Container) {
     for variable in container.env.iter_mut().flatten() {
-        if patch.env.iter().flatten().any(|it| it.name == variable.name) {
+        if patch.env.iter().flatten().any(|new| new.name == variable.name) {
             (variable.value, variable.value_from) = (None, None);
         }
     }
-    let has_handler = |it: &Probe| {
-        it.exec.is_some() || it.grpc.is_some() || it.http_get.is_some() || it.tcp_socket.is_some()
+    let has_handler = |probe: &Probe| {
+        probe.exec.is_some()
+            || probe.grpc.is_some()
+            || probe.http_get.is_some()
+            || probe.tcp_socket.is_some()
     };
     for (probe, new) in [
         (&mut container.startup_probe, &patch.startup_probe),

@@ -33,7 +33,8 @@ impl NodeMismatch<'_> {
 pub fn mismatch<'a>(pod: PodView<'a>, node: &'a Value) -> Option<NodeMismatch<'a>> {
     let selector = pod.node_selector().and_then(Value::as_object).into_iter().flatten();
     let mut labels = selector.map(|(name, value)| (name, value.as_str().unwrap_or_default()));
-    if let Some((name, value)) = labels.find(|(name, it)| ObjectView(node).label(name) != Some(it))
+    if let Some((name, value)) =
+        labels.find(|(name, value)| ObjectView(node).label(name) != Some(value))
     {
         return Some(NodeMismatch::Label { name, value });
     }
@@ -52,7 +53,8 @@ pub fn mismatch<'a>(pod: PodView<'a>, node: &'a Value) -> Option<NodeMismatch<'a
     if NodeView(node).is_cordoned() && !tolerates(pod, &cordon()) {
         return Some(NodeMismatch::Cordoned);
     }
-    let is_ready = ObjectView(node).condition("Ready").is_some_and(|it| it["status"] == "True");
+    let is_ready =
+        ObjectView(node).condition("Ready").is_some_and(|ready| ready["status"] == "True");
     (!is_ready || taints().next().is_some()).then_some(NodeMismatch::Unhealthy)
 }
 
@@ -60,7 +62,7 @@ pub fn mismatch<'a>(pod: PodView<'a>, node: &'a Value) -> Option<NodeMismatch<'a
 pub fn reaches(node: &Value, volume: &Value) -> bool {
     let zones = ObjectView(volume).label(LABEL_ZONE).zip(ObjectView(node).label(LABEL_ZONE));
     matches_terms(VolumeView(volume).node_terms(), node)
-        && zones.is_none_or(|(all, zone)| all.split("__").any(|it| it == zone))
+        && zones.is_none_or(|(all, zone)| all.split("__").any(|listed| listed == zone))
 }
 
 /// True if only some nodes may be able to mount the PersistentVolume.
@@ -72,8 +74,11 @@ pub fn is_restricted(volume: &Value) -> bool {
 /// `topology.ebs.csi.aws.com/zone`.
 pub fn zone_of_volume(volume: &Value) -> Option<&str> {
     let terms = VolumeView(volume).node_terms().flat_map(|term| list(term, "matchExpressions"));
-    let named = terms.filter(|it| text(it, "key").ends_with("/zone") && it["operator"] == "In");
-    let mut zones = named.flat_map(|it| list(it, "values")).filter_map(Value::as_str);
+    let named = terms.filter(|requirement| {
+        text(requirement, "key").ends_with("/zone") && requirement["operator"] == "In"
+    });
+    let mut zones =
+        named.flat_map(|requirement| list(requirement, "values")).filter_map(Value::as_str);
     let first = zones.next()?;
     zones.all(|zone| zone == first).then_some(first)
 }
@@ -89,14 +94,16 @@ pub fn matches_terms<'a>(
             let (labels, fields) = (list(term, "matchExpressions"), list(term, "matchFields"));
             // An empty term matches no node.
             labels.len() + fields.len() > 0
-                && labels.iter().all(|it| meets(it, node.label(text(it, "key"))))
-                && fields.iter().all(|it| meets(it, node.name()))
+                && labels
+                    .iter()
+                    .all(|requirement| meets(requirement, node.label(text(requirement, "key"))))
+                && fields.iter().all(|requirement| meets(requirement, node.name()))
         })
 }
 
 fn meets(requirement: &Value, value: Option<&str>) -> bool {
     let values = list(requirement, "values");
-    let is_listed = value.is_some_and(|value| values.iter().any(|it| it == value));
+    let is_listed = value.is_some_and(|value| values.iter().any(|listed| listed == value));
     let number = |text: Option<&str>| text?.parse::<i64>().ok();
     let numbers = || number(value).zip(number(values.first().and_then(Value::as_str)));
     match text(requirement, "operator") {

@@ -43,7 +43,7 @@ impl Traffic<'_> {
                 [] => {
                     self.direction == TrafficDirection::Ingress || !items(&spec[rules]).is_empty()
                 }
-                types => types.iter().any(|it| it == kind),
+                types => types.iter().any(|listed| listed == kind),
             };
             has_type
                 && (spec["podSelector"].is_null()

@@ -89,7 +89,8 @@ pub fn due_for_renewal(
 /// Removes everything except the expiry time from a Secret's data.
 pub fn strip_keys(secret: &mut Value) {
     // `kubectl apply` copies the data into this annotation.
-    let annotations = secret.get_mut("metadata").and_then(|it| it.get_mut("annotations"));
+    let annotations =
+        secret.get_mut("metadata").and_then(|metadata| metadata.get_mut("annotations"));
     if let Some(annotations) = annotations.and_then(Value::as_object_mut) {
         annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
     }

@@ -56,7 +56,7 @@ impl<'a> ForeignSet<'a> {
     }
 
     pub fn selector(&self) -> Labels {
-        text_map(self.live.as_set().selector().map(|it| &it["matchLabels"]))
+        text_map(self.live.as_set().selector().map(|selector| &selector["matchLabels"]))
     }
 
     pub fn image_repository(&self) -> &str {
@@ -101,7 +101,7 @@ impl<'a> ForeignSet<'a> {
         if let Some(mount) = self
             .container
             .mounts()
-            .find(|it| it.path().is_some_and(|path| path.starts_with(&inside)))
+            .find(|mount| mount.path().is_some_and(|path| path.starts_with(&inside)))
         {
             let reason = format!(
                 "a separate volume is mounted at {}, inside the data directory",
@@ -111,7 +111,7 @@ impl<'a> ForeignSet<'a> {
         }
         match self
             .template_names()
-            .find(|name| layout.claim_templates.values().all(|it| it != name))
+            .find(|name| layout.claim_templates.values().all(|used| used != name))
         {
             Some(name) => Err(Unsupported::new(
                 format!(
@@ -138,14 +138,16 @@ impl<'a> ForeignSet<'a> {
     }
 
     pub fn template_names(&self) -> impl Iterator<Item = &'a str> + use<'a> {
-        claim_templates(&self.live.value).iter().filter_map(|it: &'a Value| ObjectView(it).name())
+        claim_templates(&self.live.value)
+            .iter()
+            .filter_map(|template: &'a Value| ObjectView(template).name())
     }
 }
 
 /// True if tsinfra did not create a StatefulSet, and no other stack has taken it over.
 pub fn is_foreign_set(stack: &str, live: &LiveObject) -> bool {
     live.annotation(ANNOTATION_TEMPLATE_REVISION).is_none()
-        && live.label(LABEL_STACK).is_none_or(|it| it == stack)
+        && live.label(LABEL_STACK).is_none_or(|owner| owner == stack)
 }
 
 /// Returns the StatefulSets of a cluster's inherited pools.
@@ -163,8 +165,8 @@ pub fn awaiting_takeover<'a>(
     observed: &'a Observed,
 ) -> impl Iterator<Item = &'a Cluster> {
     let is_due = move |cluster: &&Cluster| {
-        let state = observed.inventory.as_ref().and_then(|it| it.clusters.get(&cluster.name));
-        let has_begun = state.is_some_and(|it| it.is_taking_over);
+        let state = observed.inventory.as_ref().and_then(|state| state.clusters.get(&cluster.name));
+        let has_begun = state.is_some_and(|state| state.is_taking_over);
         let is_unlabeled = |live: &LiveObject| live.label(LABEL_STACK).is_none();
         let is_pending = |set: ObjectKey| {
             let mut pods =
@@ -216,10 +218,10 @@ pub fn release(engine: EngineKind, topology: &Topology) -> Option<&str> {
     let version = topology.version.trim_start_matches(['v', 'V']);
     // TDengine appends its kind of build, as in `3.3.6.6.alpha`.
     let is_build =
-        |(dot, _): &(usize, &str)| !version[dot + 1..].starts_with(|it: char| it.is_ascii_digit());
+        |(dot, _): &(usize, &str)| !version[dot + 1..].starts_with(|c: char| c.is_ascii_digit());
     let version =
         version.match_indices('.').find(is_build).map_or(version, |(dot, _)| &version[..dot]);
     version
-        .starts_with(|it: char| it.is_ascii_digit())
+        .starts_with(|c: char| c.is_ascii_digit())
         .then(|| driver(engine).normalize_version(version))
 }

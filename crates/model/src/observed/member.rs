@@ -54,7 +54,7 @@ impl<'a> Member<'a> {
         self.pod.is_some_and(|pod| {
             // A sidecar often restarts while it waits for the database.
             let has_restarted =
-                pod.as_pod().main_status().is_some_and(|it| it.restarts() > Some(0));
+                pod.as_pod().main_status().is_some_and(|status| status.restarts() > Some(0));
             let failed = has_restarted || pod.as_pod().statuses().any(fails);
             pod.as_pod().node_name().is_some()
                 && !pod.is_ready()
@@ -93,7 +93,7 @@ impl<'a> Member<'a> {
 pub fn stop_delay(engine: &dyn Engine, pod: &Value) -> StopDelay {
     let container = PodView(pod).main_container().into_iter();
     let words = container
-        .flat_map(|it| it.command().chain(it.pre_stop_command()))
+        .flat_map(|container| container.command().chain(container.pre_stop_command()))
         .filter_map(Value::as_str);
     words.chain([""]).map(|word| engine.stop_delay(word)).max().unwrap_or(StopDelay::None)
 }

@@ -73,14 +73,16 @@ pub fn unclean_stop(database: &DatabaseScope, pod: &LiveObject) -> Option<String
         .or_else(imported)?
         .name();
     let own = pod.statuses().filter(|status| status.name() == name);
-    let terminations: Vec<&Value> =
-        own.flat_map(|it| [it.termination(), it.last_termination()]).flatten().collect();
+    let terminations: Vec<&Value> = own
+        .flat_map(|status| [status.termination(), status.last_termination()])
+        .flatten()
+        .collect();
     let killed = terminations.iter().find(|termination| was_killed(termination));
     let killed = killed.map(|termination| {
         format!("killed at {}", termination["finishedAt"].as_str().unwrap_or("?"))
     });
     killed.or_else(|| {
-        let init_terminations = pod.init_statuses().filter_map(|it| it.termination());
+        let init_terminations = pod.init_statuses().filter_map(|status| status.termination());
         let mut messages = terminations
             .into_iter()
             .chain(init_terminations)
@@ -126,7 +128,7 @@ impl Observed {
                 (_, None) => Gauges::Unreadable("the metrics were not read".to_owned()),
             };
             let ready_since =
-                pod.condition("Ready").and_then(|it| it["lastTransitionTime"].as_str());
+                pod.condition("Ready").and_then(|ready| ready["lastTransitionTime"].as_str());
             let started = pod.as_pod().started_at();
             let process =
                 [Some(pod.uid()), started, ready_since].map(Option::unwrap_or_default).join(" ");

@@ -135,7 +135,8 @@ impl DatabaseScope {
         {
             return label(LABEL_DOMAIN) != Some(Role::Control.as_str());
         }
-        let mut ports = PodView(pod).containers().flat_map(|it| it.ports()).peekable();
+        let mut ports =
+            PodView(pod).containers().flat_map(|container| container.ports()).peekable();
         ports.peek().is_none() || ports.any(|port| port["containerPort"] == self.port)
     }
 }

@@ -23,14 +23,15 @@ pub enum Shutdown {
 impl LiveObject {
     /// The number of members that a StatefulSet had when it was stopped, or `None` if it is not marked as stopped.
     pub fn stopped_replicas(&self) -> Option<u32> {
-        self.label(LABEL_STOPPED)?.parse().ok().filter(|it| (1..=MEMBERS_MAX).contains(it))
+        self.label(LABEL_STOPPED)?.parse().ok().filter(|count| (1..=MEMBERS_MAX).contains(count))
     }
 }
 
 impl Observed {
     /// How far a cluster is shut down, or `None` if it is not marked as stopped.
     pub fn shutdown(&self, stack: &str, cluster: &str) -> Option<Shutdown> {
-        let sets = || self.sets_of(cluster).filter(|(_, it)| it.label(LABEL_STACK) == Some(stack));
+        let sets =
+            || self.sets_of(cluster).filter(|(_, set)| set.label(LABEL_STACK) == Some(stack));
         sets().find_map(|(_, live)| live.stopped_replicas())?;
         let is_down = sets().all(|(key, live)| {
             live.as_set().replicas() == Some(0) && self.pods_of(key).next().is_none()

@@ -14,9 +14,10 @@ pub struct VolumeMount {
 impl VolumeMount {
     /// Finds where a pod's database container mounts a PVC.
     pub fn find(pod: &LiveObject, claim: &ObjectKey) -> Option<Self> {
-        let volume = pod.as_pod().volumes().find(|it| it.claim_name() == Some(&claim.name))?;
+        let volume =
+            pod.as_pod().volumes().find(|volume| volume.claim_name() == Some(&claim.name))?;
         let container = pod.as_pod().main_container()?;
-        let mount = container.mounts().find(|it| it.name() == volume.name())?;
+        let mount = container.mounts().find(|mount| mount.name() == volume.name())?;
         let [pod, container, path] =
             [pod.metadata().name()?, container.name()?, mount.path()?].map(str::to_owned);
         Some(Self { pod, container, path })
@@ -41,14 +42,17 @@ impl VolumeUsage {
     pub fn parse(output: &str) -> Option<Self> {
         let words: Vec<&str> = output.lines().skip(1).flat_map(str::split_whitespace).collect();
         let bytes = |word: &str| word.parse::<u64>().ok()?.checked_mul(1024);
-        words.windows(3).find_map(|it| {
-            it[2].strip_suffix('%')?.parse::<u32>().ok()?;
-            Some(Self { used_bytes: bytes(it[0])?, free_bytes: bytes(it[1])? })
+        words.windows(3).find_map(|columns| {
+            columns[2].strip_suffix('%')?.parse::<u32>().ok()?;
+            Some(Self { used_bytes: bytes(columns[0])?, free_bytes: bytes(columns[1])? })
         })
     }
 
     pub fn percent(self) -> u64 {
         let (used, free) = (u128::from(self.used_bytes), u128::from(self.free_bytes));
-        (100 * used).checked_div(used + free).and_then(|it| it.try_into().ok()).unwrap_or(0)
+        (100 * used)
+            .checked_div(used + free)
+            .and_then(|percent| percent.try_into().ok())
+            .unwrap_or(0)
     }
 }

@@ -25,7 +25,7 @@ pub struct StackRecords<'a> {
 impl StackRecords<'_> {
     pub async fn read<T: ClusterRecord>(self) -> Result<T, String> {
         let [record] = self.get([T::key(self.namespace, self.stack)]).await?;
-        T::from_config_map(record.as_ref().map(|it| &*it.value))
+        T::from_config_map(record.as_ref().map(|live| &*live.value))
     }
 
     /// Changes a record with compare-and-swap, and returns the result of `change`. Returns `None` if the stack has no state.
@@ -40,7 +40,7 @@ impl StackRecords<'_> {
             let [live, state] =
                 self.get([key.clone(), Inventory::key(self.namespace, self.stack)]).await?;
             let Some(state) = state else { return Ok(None) };
-            let mut record = T::from_config_map(live.as_ref().map(|it| &*it.value))?;
+            let mut record = T::from_config_map(live.as_ref().map(|live| &*live.value))?;
             let result = change(&mut record);
             let (manifest, version) =
                 (record.to_config_map(&key, &state.value), live.as_ref().map(LiveObject::version));
@@ -59,7 +59,7 @@ impl StackRecords<'_> {
         let Ok([state]) = self.get([key.clone()]).await else { return };
         let state = state.map_or_else(
             || json!({ "metadata": { "name": key.name } }),
-            |it| Value::clone(&it.value),
+            |state| Value::clone(&state.value),
         );
         let (mut subject, now) = (owner_reference(&state), self.world.timestamp());
         subject["namespace"] = json!(self.namespace);

@@ -79,8 +79,8 @@ pub(super) fn may_delete(trial: &Trial<'_>, consents: &[String]) -> bool {
         cluster.protect != Some(true) || consented(&cluster.name)
     };
     let is_data_consent = |address: &String| {
-        ["cluster.", "module.", "PersistentVolume/"].iter().any(|it| address.starts_with(it))
-            && ![".same-node", ".same-zone"].iter().any(|it| address.ends_with(it))
+        ["cluster.", "module.", "PersistentVolume/"].iter().any(|prefix| address.starts_with(prefix))
+            && ![".same-node", ".same-zone"].iter().any(|suffix| address.ends_with(suffix))
             // The address of a declared cluster confirms an upgrade.
             && !trial.stack.clusters.keys().any(|name| trial.stack.cluster_address(name).to_string() == *address)
     };

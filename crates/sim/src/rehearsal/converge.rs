@@ -131,7 +131,9 @@ fn find_fix(
     match end {
         None if plan.refusals.is_empty() => None,
         None => fix_for_refusals(scene, trial, plan),
-        Some(end) if end.failed.values().any(|it| matches!(it, StepOutcome::TimedOut(_))) => {
+        Some(end)
+            if end.failed.values().any(|outcome| matches!(outcome, StepOutcome::TimedOut(_))) =>
+        {
             Fix::after_timeout(plan)
         }
         Some(end) if !end.is_complete(plan) && was_scaled_in(trial) => Fix::for_empty_member(plan),
@@ -177,14 +179,15 @@ async fn apply(
         Some(execute_plan(&world, plan, &name, executor).await)
     };
     let (plan, end) = world.run_until_killed(run).await.flatten()?;
-    if let Some(end) = end.as_ref().filter(|it| !it.is_complete(&plan)) {
+    if let Some(end) = end.as_ref().filter(|end| !end.is_complete(&plan)) {
         scene.log(&format!("{name}: {}", end.reasons(&plan).join("; ")));
     }
     find_fix(scene, trial, &plan, end)
 }
 
 fn describe_refusals(plan: &Plan) -> String {
-    let refusal =
-        |it: &Refusal| format!("{} ({}): {}; {}", it.address, it.rule, it.reason, it.help);
+    let refusal = |refusal: &Refusal| {
+        format!("{} ({}): {}; {}", refusal.address, refusal.rule, refusal.reason, refusal.help)
+    };
     format!("refused: {}", plan.refusals.iter().map(refusal).collect::<Vec<_>>().join("; "))
 }

@@ -102,9 +102,9 @@ impl Fix {
                     claim,
                 )))
             }
-            Rule::Placement | Rule::Stopped | Rule::Backup => {
-                Some(refusal.consents.clone()).filter(|it| !it.is_empty()).map(Self::Consent)
-            }
+            Rule::Placement | Rule::Stopped | Rule::Backup => Some(refusal.consents.clone())
+                .filter(|consents| !consents.is_empty())
+                .map(Self::Consent),
             _ => None,
         }
     }
@@ -156,9 +156,10 @@ fn with_volumes(world: &SimCluster, stack: &Stack, tier: &str) -> Option<Stack> 
     };
     let (number, mut nodes) = (volumes.len(), BTreeSet::new());
     let exists = |node: &String| world.get(&ObjectKey::cluster_scoped(Kind::Node, node)).is_some();
-    let first_of_node = volumes.iter().filter(|it| exists(&it.node) && nodes.insert(&it.node));
+    let first_of_node =
+        volumes.iter().filter(|volume| exists(&volume.node) && nodes.insert(&volume.node));
     let more: Vec<LocalVolume> = first_of_node
-        .map(|it| LocalVolume { path: format!("{}-{number}", it.path), ..it.clone() })
+        .map(|volume| LocalVolume { path: format!("{}-{number}", volume.path), ..volume.clone() })
         .collect();
     volumes.extend(more);
     Some(stack)

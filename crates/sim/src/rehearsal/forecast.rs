@@ -289,10 +289,10 @@ fn action_key(action: &str) -> &str {
 /// True if an executed action's description equals the planned one, with IDs in place of the member placeholders.
 fn is_same(planned: &str, done: &str) -> bool {
     let named =
-        planned.split_once('<').and_then(|(before, it)| Some((before, it.split_once('>')?.1)));
+        planned.split_once('<').and_then(|(before, rest)| Some((before, rest.split_once('>')?.1)));
     let Some((before, after)) = named.filter(|_| planned != done) else { return planned == done };
     let rest = done.strip_prefix(before);
-    rest.is_some_and(|it| is_same(after, it.trim_start_matches(|c: char| c.is_ascii_digit())))
+    rest.is_some_and(|rest| is_same(after, rest.trim_start_matches(|c: char| c.is_ascii_digit())))
 }
 
 fn margin(stack: &Stack, place: &(String, String), (ready, total): (usize, usize)) -> QuorumMargin {
@@ -305,9 +305,10 @@ fn margin(stack: &Stack, place: &(String, String), (ready, total): (usize, usize
             (what, replicas.saturating_sub(down), replicas)
         };
         let databases = declared.databases.iter();
-        let databases = databases.map(|(name, it)| (format!("database `{name}`"), it.replicas));
+        let databases =
+            databases.map(|(name, database)| (format!("database `{name}`"), database.replicas));
         let counts = driver(declared.engine).info().engine_counts.iter();
-        let own = counts.filter_map(|it| match it.kind {
+        let own = counts.filter_map(|count| match count.kind {
             CountKind::SchemaReplicas => Some(("schema".to_owned(), declared.schema_replication)),
             CountKind::DataReplicas => Some(("data".to_owned(), declared.data_replication)),
             CountKind::Voters => None,

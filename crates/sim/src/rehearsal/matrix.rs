@@ -117,7 +117,8 @@ pub fn with_lost_member(
             base.of_kind(Kind::Pod).filter(|(other, _)| node_of(other) == node_of(pod));
         pods_on_node.count() == 1
     };
-    let members: Vec<ObjectKey> = (0..pool.nodes).map(|it| names::pod(&set, it)).collect();
+    let members: Vec<ObjectKey> =
+        (0..pool.nodes).map(|ordinal| names::pod(&set, ordinal)).collect();
     let pod = members.iter().find(is_alone)?.clone();
     // Members are spread over nodes, so prefer a node without a member.
     let taken: BTreeSet<Option<String>> = members.iter().map(node_of).collect();
@@ -281,8 +282,10 @@ pub fn with_data(mut cluster: SimCluster) -> SimCluster {
 
 /// Sets `scale_out = "migrate"` on every storage pool, unless the engine rebalances automatically.
 fn migrate(stack: &mut Stack) {
-    for cluster in
-        stack.clusters.values_mut().filter(|it| !driver(it.engine).info().rebalances_automatically)
+    for cluster in stack
+        .clusters
+        .values_mut()
+        .filter(|cluster| !driver(cluster.engine).info().rebalances_automatically)
     {
         for pool in cluster.pools.values_mut().filter(|pool| pool.role.stores_data()) {
             pool.scale_out = ScaleOut::Migrate;

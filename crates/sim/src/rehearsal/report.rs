@@ -134,7 +134,7 @@ fn title<'a>((plan, _): NumberedPlan<'a>, crash: &'a CrashResult) -> &'a str {
 }
 
 fn number_prefix((_, numbers): NumberedPlan<'_>, crashes: &[&CrashResult]) -> String {
-    let numbered = crashes.iter().filter_map(|it| numbers.get(it.step.as_ref()?).copied());
+    let numbered = crashes.iter().filter_map(|crash| numbers.get(crash.step.as_ref()?).copied());
     let mut numbered: Vec<usize> = numbered.collect();
     numbered.sort_unstable();
     format!("  {:>3}  ", ranges(&numbered))

@@ -73,6 +73,6 @@ fn evenly_spaced(count: usize, end: usize) -> impl Iterator<Item = usize> {
 
 /// An action's description without its target, such as `delete Pod` or `send REMOVE DATANODE`.
 pub(super) fn action_kind(action: &str) -> &str {
-    let end = action.find(|it: char| it == '/' || it.is_ascii_digit()).unwrap_or(action.len());
+    let end = action.find(|c: char| c == '/' || c.is_ascii_digit()).unwrap_or(action.len());
     action[..end].trim_end()
 }

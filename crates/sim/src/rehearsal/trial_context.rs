@@ -82,7 +82,7 @@ impl TrialContext {
         let end = self.sandbox.elapsed() + time;
         while self.sandbox.elapsed() < end {
             let remaining = end.saturating_sub(self.sandbox.elapsed());
-            let next = self.delayed.borrow().iter().map(|it| it.arrives_at).min();
+            let next = self.delayed.borrow().iter().map(|write| write.arrives_at).min();
             let remaining = next
                 .map_or(remaining, |at| remaining.min(at.saturating_sub(self.sandbox.elapsed())));
             let remaining = remaining.max(Duration::from_millis(1));
@@ -109,7 +109,7 @@ impl TrialContext {
     pub(super) fn deliver_delayed(&self) {
         loop {
             let now = self.sandbox.elapsed();
-            let due = self.delayed.borrow().iter().position(|it| it.arrives_at <= now);
+            let due = self.delayed.borrow().iter().position(|write| write.arrives_at <= now);
             let Some(index) = due else { return };
             let DelayedWrite { holder, may_delete, last_observed, request, .. } =
                 self.delayed.borrow_mut().remove(index);

@@ -36,7 +36,7 @@ pub(super) fn issue(cluster: &mut SimCluster, key: &ObjectKey) {
 /// Returns the certificate in a user's Secret. The sandbox assumes that a missing Secret has a certificate that never expires.
 pub(super) fn supplied(cluster: &SimCluster, key: &ObjectKey) -> SuppliedCertificate {
     let ([file, _], secret) = (SERVER_FILES, cluster.get(key));
-    let certificate = secret.and_then(|it| it["data"][file].as_str()).unwrap_or(&key.name);
+    let certificate = secret.and_then(|secret| secret["data"][file].as_str()).unwrap_or(&key.name);
     SuppliedCertificate {
         fingerprint: served::fingerprint(certificate.as_bytes()),
         valid_from: Timestamp::UNIX_EPOCH,

@@ -96,7 +96,7 @@ pub(super) fn start_ms(pod: &Value) -> Option<u64> {
 
 /// Returns an ID for a pod's data: the ID of the data on its first PVC, or the pod's UID if it has no PVC.
 fn data_identity(cluster: &SimCluster, key: &ObjectKey, pod: &Value) -> String {
-    let on_pvc = pod_claims(key, pod).first().and_then(|it| claim_data_id(cluster, pod, it));
+    let on_pvc = pod_claims(key, pod).first().and_then(|claim| claim_data_id(cluster, pod, claim));
     on_pvc.unwrap_or_else(|| text(pod, "/metadata/uid").to_owned())
 }
 
@@ -433,7 +433,7 @@ pub(super) fn drop_deleted_databases(cluster: &mut SimCluster) {
     }
     for name in cluster.databases.clone().keys().filter(|name| !remaining.contains(*name)) {
         let database = cluster.databases.remove(name);
-        cluster.stranded_databases.extend(database.map(|it| (name.clone(), it.into())));
+        cluster.stranded_databases.extend(database.map(|database| (name.clone(), database.into())));
     }
     for (name, database) in std::mem::take(&mut cluster.stranded_databases) {
         let is_own = |(_, volume): (&ObjectKey, &Value)| {

@@ -40,7 +40,7 @@ impl SimCluster {
 
     /// Makes a member's process stop responding while its container keeps running. Only a restart ends the fault.
     pub fn hang(&mut self, pod: &ObjectKey) {
-        let Some(live) = self.get_shared(pod).filter(|it| it.is_ready()) else { return };
+        let Some(live) = self.get_shared(pod).filter(|live| live.is_ready()) else { return };
         databases::notify_killed(self, pod, &live.value);
         databases::notify_exited(self, pod, &live.value);
         nodes::fail_readiness(self, pod);

@@ -55,7 +55,7 @@ impl SimCluster {
             cluster.databases.insert(name, database);
         }
         for (key, live) in &observed.objects {
-            let version = live.text("/metadata/resourceVersion").and_then(|it| it.parse().ok());
+            let version = live.text("/metadata/resourceVersion").and_then(|text| text.parse().ok());
             cluster.revision = cluster.revision.max(version.unwrap_or(0));
             cluster.objects.insert(key.clone(), Arc::new(live.clone()));
         }
@@ -79,7 +79,7 @@ impl SimCluster {
                         replica_map
                             .and_then(ReplicaMapView::available)
                             .into_iter()
-                            .for_each(|it| database.adopt_replicas(it));
+                            .for_each(|replicas| database.adopt_replicas(replicas));
                     }
                 }
                 Some(DatabaseView::Unreachable { .. }) => {
@@ -104,10 +104,9 @@ impl SimCluster {
             };
             observed.stored_cluster_id(&scope.cluster)?.clone_into(&mut topology.cluster_id);
             for (claim, live) in observed.objects.of_cluster(&scope.cluster) {
-                let member = topology
-                    .members
-                    .iter_mut()
-                    .find(|(it, _)| Some(host(it)) == observed.names().member_of_claim(claim));
+                let member = topology.members.iter_mut().find(|(address, _)| {
+                    Some(host(address)) == observed.names().member_of_claim(claim)
+                });
                 let id = live.annotation(ANNOTATION_MEMBER).and_then(|id| id.parse().ok());
                 if let Some(((_, member), id)) = member.zip(id) {
                     member.id = id;

@@ -69,8 +69,8 @@ pub(super) fn observe(
     }
     for claim in scope.mounts.keys() {
         let capacity =
-            cluster.objects.get(claim).and_then(|it| it.as_claim().capacity()).map_or(0, bytes);
-        let used_bytes = cluster.used_bytes.get(claim).map_or(0, |it| capacity.min(*it));
+            cluster.objects.get(claim).and_then(|live| live.as_claim().capacity()).map_or(0, bytes);
+        let used_bytes = cluster.used_bytes.get(claim).map_or(0, |used| capacity.min(*used));
         observed.usage.insert(
             claim.clone(),
             Ok(VolumeUsage { used_bytes, free_bytes: capacity - used_bytes }),

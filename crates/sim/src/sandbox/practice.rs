@@ -33,7 +33,8 @@ impl SimCluster {
         let nodes =
             nodes.map(|key| ([key.name.clone(), key.to_string()], FaultTarget::Node(key.name)));
         let zones = self.zones().into_keys();
-        let zones = zones.map(|it| ([it.clone(), format!("Zone/{it}")], FaultTarget::Zone(it)));
+        let zones =
+            zones.map(|zone| ([zone.clone(), format!("Zone/{zone}")], FaultTarget::Zone(zone)));
         let pods = self.keys_of(Kind::Pod).into_iter();
         let pods = pods.map(|key| ([key.name.clone(), key.to_string()], FaultTarget::Member(key)));
         let databases = self.databases.keys().map(|full| {
@@ -43,7 +44,7 @@ impl SimCluster {
         let all: Vec<([String; 2], FaultTarget)> =
             nodes.chain(zones).chain(pods).chain(databases).collect();
         let named: Vec<_> =
-            all.iter().filter(|(names, _)| names.iter().any(|it| it == name)).collect();
+            all.iter().filter(|(names, _)| names.iter().any(|known| known == name)).collect();
         match named.as_slice() {
             [(_, target)] => Ok(target.clone()),
             [] => {
@@ -81,8 +82,9 @@ impl SimCluster {
 
     /// Ends the injected failure of `target`, or all failures if `target` is `None`. Returns true if a failure was active.
     pub fn recover(&mut self, target: Option<&FaultTarget>) -> bool {
-        let faults =
-            |it: &Self| (it.remaining_faults(), it.backups.is_unreachable, it.backups.is_corrupt);
+        let faults = |cluster: &Self| {
+            (cluster.remaining_faults(), cluster.backups.is_unreachable, cluster.backups.is_corrupt)
+        };
         let before = faults(self);
         match target {
             Some(target) => self.clear_fault(target),
@@ -103,7 +105,7 @@ impl SimCluster {
         taints.extend(
             is_cordoned.then(|| serde_json::json!({ "key": TAINT, "effect": "NoSchedule" })),
         );
-        let taints = Some(taints).filter(|it| !it.is_empty());
+        let taints = Some(taints).filter(|taints| !taints.is_empty());
         let patch = serde_json::json!({ "spec": { "unschedulable": is_cordoned.then_some(true), "taints": taints } });
         self.edit_as("kubectl-cordon", &key, &patch).is_ok()
     }
@@ -119,7 +121,7 @@ impl SimCluster {
     /// Builds a stack lock that looks as if a hung apply holds it. The caller stores the lock as the stack's Lease.
     pub fn hung_lock(&self, namespace: &str, stack: &str) -> StackLock {
         let lease = self.get(&StackLock::key(namespace, stack));
-        let epoch = lease.and_then(|it| it["spec"]["leaseTransitions"].as_i64()).unwrap_or(0);
+        let epoch = lease.and_then(|lease| lease["spec"]["leaseTransitions"].as_i64()).unwrap_or(0);
         StackLock {
             holder: "practice@sandbox".to_owned(),
             purpose: "apply".to_owned(),

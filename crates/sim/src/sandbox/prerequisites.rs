@@ -56,7 +56,9 @@ impl Prerequisites {
             *nodes_by_selector.entry(&pool.pod.node_selector).or_default() += nodes_needed(pool);
         }
         let mut seen = BTreeSet::new();
-        for labels in pools().map(|pool| &pool.pod.node_selector).filter(|it| seen.insert(*it)) {
+        for labels in
+            pools().map(|pool| &pool.pod.node_selector).filter(|labels| seen.insert(*labels))
+        {
             // Pools with a less specific selector may also be scheduled on these nodes.
             let is_subset =
                 |other: &Labels| other.iter().all(|(name, value)| labels.get(name) == Some(value));
@@ -87,13 +89,15 @@ impl Prerequisites {
             let required = MIN_NODES.max(nodes_needed(&pool));
             prerequisites.node_groups.push((pool.pod.node_selector, required));
         }
-        let restored =
-            stack.clusters.values().filter_map(|it| Some(&it.restore.as_ref()?.repository));
-        let repositories = stack.backups.values().map(|it| &it.repository).chain(restored);
+        let restored = stack
+            .clusters
+            .values()
+            .filter_map(|cluster| Some(&cluster.restore.as_ref()?.repository));
+        let repositories = stack.backups.values().map(|backup| &backup.repository).chain(restored);
         let claim =
             |name| ObjectKey::namespaced(Kind::PersistentVolumeClaim, &stack.namespace, name);
         prerequisites.repository_claims =
-            repositories.filter_map(|it| it.claim.as_deref()).map(claim).collect();
+            repositories.filter_map(|repository| repository.claim.as_deref()).map(claim).collect();
         prerequisites
     }
 
@@ -104,7 +108,7 @@ impl Prerequisites {
         let mut others = stack.clusters.values().flat_map(|cluster| cluster.pools.values());
         let requires_other = |other: &Pool| {
             let differs = |(label, value): (&String, &String)| {
-                other.pod.node_selector.get(label).is_some_and(|it| it != value)
+                other.pod.node_selector.get(label).is_some_and(|required| required != value)
             };
             pool.pod.node_selector.iter().any(differs) && !own.is_disjoint(&other.tiers())
         };
@@ -127,13 +131,13 @@ impl Prerequisites {
 fn affinity_labels(pool: &Pool) -> Labels {
     let term = pool.pod.patch.node_terms().iter().take(1);
     let requirements = term.flat_map(|term| term["matchExpressions"].as_array()).flatten();
-    let label = |it: &Value| {
-        let value = match it["operator"].as_str()? {
-            "In" => it["values"][0].as_str()?,
+    let label = |requirement: &Value| {
+        let value = match requirement["operator"].as_str()? {
+            "In" => requirement["values"][0].as_str()?,
             "Exists" => "true",
             _ => return None,
         };
-        Some((it["key"].as_str()?.to_owned(), value.to_owned()))
+        Some((requirement["key"].as_str()?.to_owned(), value.to_owned()))
     };
     requirements.filter_map(label).collect()
 }
@@ -162,11 +166,13 @@ pub(super) fn add_missing(cluster: &mut SimCluster, prerequisites: &Prerequisite
         label_nodes(cluster, labels, *at_least);
     }
     if prerequisites.has_zones {
-        let named = prerequisites.nodes.keys().map(|it| ObjectKey::cluster_scoped(Kind::Node, it));
+        let named =
+            prerequisites.nodes.keys().map(|name| ObjectKey::cluster_scoped(Kind::Node, name));
         zones::assign(cluster, &named.collect::<Vec<_>>());
         // Each group spans all zones, so the group without labels comes last.
-        let groups: BTreeSet<&Labels> = prerequisites.node_groups.iter().map(|it| &it.0).collect();
-        for labels in groups.into_iter().rev().map(|it| json!(it)).chain([json!({})]) {
+        let groups: BTreeSet<&Labels> =
+            prerequisites.node_groups.iter().map(|group| &group.0).collect();
+        for labels in groups.into_iter().rev().map(|labels| json!(labels)).chain([json!({})]) {
             let is_in_group =
                 |_: &ObjectKey, node: &Value| has_labels(at(node, "/metadata/labels"), &labels);
             zones::assign(cluster, &cluster.keys_where(Kind::Node, is_in_group));

@@ -26,7 +26,7 @@ pub(super) fn metrics(
     let pods: Vec<&ObjectKey> = pods.iter().filter(has_metrics_port).collect();
     let sim = cluster.databases.get(&format!("{}/{}", database.namespace, database.cluster));
     let (Some(sim), Some(engine)) =
-        (sim.and_then(|it| it.replicating()), driver(database.engine).info().replication)
+        (sim.and_then(|sim| sim.replicating()), driver(database.engine).info().replication)
     else {
         return BTreeMap::new();
     };
@@ -45,7 +45,8 @@ pub(super) fn unclean_stop_message(
     key: &ObjectKey,
     pod: &Value,
 ) -> Option<String> {
-    let args = list(pod, "/spec/initContainers").iter().flat_map(|it| list(it, "/command"));
+    let args =
+        list(pod, "/spec/initContainers").iter().flat_map(|container| list(container, "/command"));
     args.filter_map(Value::as_str).find(|arg| arg.contains(UNCLEAN_STOP))?;
     let (name, address) = member_address(key, pod)?;
     let stops = cluster.databases.get(&name)?.replicating()?.unclean_stops(&address);

@@ -59,8 +59,8 @@ impl ViewCache {
         if !cache.as_ref().is_some_and(|cache| cache.is_current(cluster)) {
             *cache = Some(CachedViews::new(cluster));
         }
-        let cached = cache.as_ref().and_then(|it| {
-            it.cached.get(&scope.cluster).filter(|(cached_scope, _)| cached_scope == scope)
+        let cached = cache.as_ref().and_then(|cache| {
+            cache.cached.get(&scope.cluster).filter(|(cached_scope, _)| cached_scope == scope)
         });
         if let Some((_, view)) = cached {
             return view.clone();

@@ -35,8 +35,7 @@ pub enum MergeStrategy {
 /// `-map-type` markers in the OpenAPI schema (v1.36) of the kinds that tsinfra writes.
 pub fn shape_of(path: &FieldPath) -> MergeStrategy {
     let Some(PathElement::Field(name)) = path.0.last() else { return MergeStrategy::Granular };
-    let is_containers =
-        |it: &PathElement| matches!(it, PathElement::Field(name) if is_container_list(name));
+    let is_containers = |element: &PathElement| matches!(element, PathElement::Field(name) if is_container_list(name));
     shape(name, || path.0.iter().any(is_containers))
 }
 
@@ -46,7 +45,7 @@ pub(super) fn is_container_list(field: &str) -> bool {
 
 /// Returns the name of the environment variable whose literal value is at `path`.
 pub fn variable_of(path: &str) -> Option<&str> {
-    path.rsplit_once(".env[name=")?.1.strip_suffix("].value").map(|it| it.trim_matches('"'))
+    path.rsplit_once(".env[name=")?.1.strip_suffix("].value").map(|name| name.trim_matches('"'))
 }
 
 /// Returns the merge strategy of a list or map, given its field name and whether it is nested in a container.
@@ -91,7 +90,7 @@ pub fn covered_by<'a>(
     path: &'a str,
 ) -> impl Iterator<Item = &'a String> + use<'a> {
     let from = (Bound::Included(path), Bound::Unbounded);
-    let beginning = fields.range::<str, _>(from).take_while(move |it| it.starts_with(path));
+    let beginning = fields.range::<str, _>(from).take_while(move |field| field.starts_with(path));
     beginning.filter(move |field| covers(path, field))
 }
 

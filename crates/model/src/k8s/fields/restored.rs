@@ -135,7 +135,8 @@ pub fn current_manifest(manifest: &Value, live: &Value, managers: &FieldOwners) 
             || path::touches(&owned, name)
             || [".data", ".binaryData"].iter().any(|data| path::covers(data, name))
     };
-    let others = leaves(live).into_keys().map(|field| field.to_string()).filter(|it| !is_own(it));
+    let others =
+        leaves(live).into_keys().map(|field| field.to_string()).filter(|name| !is_own(name));
     let mut current = merge::apply(live, &json!({}), &others.collect());
     if let Some(object) = current.as_object_mut() {
         object.remove("status");

@@ -61,7 +61,7 @@ impl FieldWalker<'_> {
                         position,
                         field,
                         child,
-                        counterpart.and_then(|it| it.get(field)),
+                        counterpart.and_then(|other| other.get(field)),
                     );
                 }
             }

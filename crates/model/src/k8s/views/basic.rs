@@ -108,5 +108,7 @@ impl<'a> EventView<'a> {
 /// True if a label selector matches `labels`. An empty selector matches everything, and an invalid or null one matches nothing.
 pub fn matches_selector(selector: &Value, labels: &Labels) -> bool {
     let selector = LabelSelector::deserialize(selector).ok();
-    selector.and_then(|it| Selector::try_from(it).ok()).is_some_and(|it| it.matches(labels))
+    selector
+        .and_then(|selector| Selector::try_from(selector).ok())
+        .is_some_and(|selector| selector.matches(labels))
 }

@@ -63,8 +63,9 @@ impl<'a> PodView<'a> {
         }
         let own =
             self.metadata().label(LABEL_TASK).or_else(|| annotation(self.0, ANNOTATION_CONTAINER));
-        all.find(|it| {
-            name(*it).is_some_and(|it| MEMBER_CONTAINERS.contains(&it) || own == Some(it))
+        all.find(|container| {
+            name(*container)
+                .is_some_and(|name| MEMBER_CONTAINERS.contains(&name) || own == Some(name))
         })
     }
 
@@ -83,7 +84,7 @@ impl<'a> PodView<'a> {
         let is_redirected = |container: ContainerView<'_>, probe: &str| {
             let own = format!("[name={}].{probe}.", container.name().unwrap_or_default());
             let target = container.0[probe]["httpGet"]["path"].as_str();
-            path.contains(&own) && target.is_some_and(|it| it.starts_with("/app-health/"))
+            path.contains(&own) && target.is_some_and(|target| target.starts_with("/app-health/"))
         };
         let mut all = self.containers().chain(self.init_containers());
         all.any(|container| PROBES.iter().any(|probe| is_redirected(container, probe)))
@@ -108,7 +109,7 @@ pub fn containers_mut(pod: &mut Value) -> impl Iterator<Item = &mut Value> {
 /// Returns the environment of the main container of a pod or a pod template, for modification.
 pub fn main_env_mut(pod: &mut Value) -> Option<&mut Vec<Value>> {
     let name = PodView(pod).main_container()?.0["name"].clone();
-    containers_mut(pod).find(|it| it["name"] == name)?.get_mut("env")?.as_array_mut()
+    containers_mut(pod).find(|container| container["name"] == name)?.get_mut("env")?.as_array_mut()
 }
 
 view! {

@@ -64,13 +64,16 @@ pub fn expired_pods(
         (live.label(LABEL_STACK), live.label(LABEL_CLUSTER))
     }
     let secrets = of_kind(objects, Kind::Secret).filter(|(_, live)| issue(&live.value) > 0);
-    let secrets: BTreeMap<_, &Value> = secrets.map(|(_, it)| (cluster(it), &*it.value)).collect();
+    let secrets: BTreeMap<_, &Value> =
+        secrets.map(|(_, secret)| (cluster(secret), &*secret.value)).collect();
     if secrets.is_empty() {
         return BTreeSet::new();
     }
     let expired = of_kind(objects, Kind::Pod).filter(|(_, pod)| {
         let secret = secrets.get(&cluster(pod));
-        secret.and_then(|secret| expiry(&pod.value, Some(secret))).is_some_and(|it| it < now)
+        secret
+            .and_then(|secret| expiry(&pod.value, Some(secret)))
+            .is_some_and(|expiry| expiry < now)
     });
     expired.map(|(key, _)| key.clone()).collect()
 }

@@ -14,10 +14,13 @@ use crate::observed::{LiveObject, Observed};
 /// Returns the ConfigMaps that a StatefulSet's pods read.
 pub fn config_maps(key: &ObjectKey, set: &LiveObject) -> BTreeSet<ObjectKey> {
     let pod = set.as_set().template();
-    let sources =
-        pod.containers().flat_map(ContainerView::env_sources).filter_map(|it| it.config_map());
+    let sources = pod
+        .containers()
+        .flat_map(ContainerView::env_sources)
+        .filter_map(|source| source.config_map());
     let variables = pod.containers().flat_map(ContainerView::env).filter_map(EnvView::config_map);
-    let names = sources.chain(variables).chain(pod.volumes().filter_map(|it| it.config_map()));
+    let names =
+        sources.chain(variables).chain(pod.volumes().filter_map(|volume| volume.config_map()));
     names
         .map(|name| ObjectKey { kind: Kind::ConfigMap, name: name.to_owned(), ..key.clone() })
         .collect()
@@ -26,7 +29,8 @@ pub fn config_maps(key: &ObjectKey, set: &LiveObject) -> BTreeSet<ObjectKey> {
 /// True if an image's repository path contains one of `words`. The registry's host and the tag do not identify the program.
 pub fn has_image_word(image: &str, words: &[&str]) -> bool {
     let has_host = |first: &str| first.contains(['.', ':']);
-    let path = image.split_once('/').filter(|it| has_host(it.0)).map_or(image, |it| it.1);
+    let path =
+        image.split_once('/').filter(|parts| has_host(parts.0)).map_or(image, |parts| parts.1);
     let path = path.split([':', '@']).next().unwrap_or_default();
     words.iter().any(|word| path.contains(word))
 }
@@ -43,7 +47,7 @@ pub(super) fn resolve(
             name: name.to_owned(),
             ..key.clone()
         });
-        text_map(live.and_then(|it| it.metadata().data()))
+        text_map(live.and_then(|live| live.metadata().data()))
     };
     // Kubernetes does not expand references in a value from a ConfigMap.
     let literal = |value: &str| value.replace('$', "$$");
@@ -65,16 +69,17 @@ pub(super) fn resolve(
     });
     let mut files = BTreeMap::new();
     for mount in container.mounts() {
-        let Some(volume) = set.as_set().template().volumes().find(|it| it.name() == mount.name())
+        let Some(volume) =
+            set.as_set().template().volumes().find(|volume| volume.name() == mount.name())
         else {
             continue;
         };
         for (entry, text) in volume.config_map().map(data).unwrap_or_default() {
-            let item = volume.config_map_items().find(|it| it["key"] == entry.as_str());
+            let item = volume.config_map_items().find(|item| item["key"] == entry.as_str());
             let file = if volume.config_map_items().len() == 0 {
                 Some(entry.as_str())
             } else {
-                item.and_then(|it| it["path"].as_str())
+                item.and_then(|item| item["path"].as_str())
             };
             let path = mount.path().unwrap_or_default().trim_end_matches('/');
             match (file, mount.sub_path()) {
@@ -95,8 +100,8 @@ pub(super) fn resolve(
         has_engine_image: false,
         image: container.image().unwrap_or_default().to_owned(),
         words: words
-            .filter(|it| *it != "\\")
-            .map(|it| it.replace(['"', '\''], "").trim_end_matches(';').to_owned())
+            .filter(|word| *word != "\\")
+            .map(|word| word.replace(['"', '\''], "").trim_end_matches(';').to_owned())
             .collect(),
         env: environment(imported.chain(declared)),
         files,

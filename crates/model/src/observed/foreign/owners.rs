@@ -45,13 +45,13 @@ impl PreviousOwner {
                 .unwrap_or_default()
                 .to_owned(),
         });
-        let references = live.metadata().owners().filter(|it| {
-            it["kind"] != Kind::StatefulSet.as_str() && it["kind"] != Kind::Pod.as_str()
+        let references = live.metadata().owners().filter(|owner| {
+            owner["kind"] != Kind::StatefulSet.as_str() && owner["kind"] != Kind::Pod.as_str()
         });
-        let operator = |it: &Value| {
+        let operator = |owner: &Value| {
             Some(Self::Operator {
-                kind: it["kind"].as_str()?.to_owned(),
-                name: it["name"].as_str()?.to_owned(),
+                kind: owner["kind"].as_str()?.to_owned(),
+                name: owner["name"].as_str()?.to_owned(),
             })
         };
         helm.into_iter().chain(references.filter_map(operator)).collect()
@@ -99,7 +99,7 @@ pub fn hide_record() -> Value {
 pub fn relabel(live: &LiveObject, labels: &Labels) -> Value {
     let mut patch = json!({ "metadata": { "labels": labels } });
     for mark in
-        [HELM_RELEASE, HELM_NAMESPACE].into_iter().filter(|it| live.annotation(it).is_some())
+        [HELM_RELEASE, HELM_NAMESPACE].into_iter().filter(|mark| live.annotation(mark).is_some())
     {
         patch["metadata"]["annotations"][mark] = Value::Null;
     }
@@ -120,7 +120,7 @@ pub fn continuous_delivery(key: &ObjectKey, live: &LiveObject) -> Option<Unsuppo
             live.annotation(mark).map(|_| "annotate").or(live.label(mark).map(|_| "label"))?;
         Some(format!("`kubectl {verb} {object} {mark}-`"))
     };
-    let by_manager = live.managers.keys().any(|it| it.starts_with("argocd"));
+    let by_manager = live.managers.keys().any(|manager| manager.starts_with("argocd"));
     let by_manager = by_manager.then(|| format!(r#"`kubectl patch {object} --type=merge -p '{{"metadata":{{"managedFields":[{{}}]}}}}'`"#));
     if let Some(command) = ARGO_MARKS.iter().find_map(|mark| unmark(mark)).or(by_manager) {
         let help = format!(
@@ -147,7 +147,7 @@ pub fn running_operator<'a>(
     let kind = kind.to_lowercase();
     let words = [words, &[kind.as_str()]].concat();
     let is_operator = |key: &ObjectKey, pod: &LiveObject| {
-        let images = pod.as_pod().containers().filter_map(|it| it.image());
+        let images = pod.as_pod().containers().filter_map(|container| container.image());
         images.chain([key.name.as_str()]).any(|name| {
             has_image_word(name, &words) && has_image_word(name, &["operator", "controller"])
         })
@@ -164,5 +164,5 @@ pub fn running_operator<'a>(
 /// True if KubeBlocks runs a pod. Its pods belong to an InstanceSet, which tsinfra cannot replace without a restart.
 pub fn is_kubeblocks(pod: &LiveObject) -> bool {
     pod.label(LABEL_MANAGED_BY) == Some("kubeblocks")
-        || pod.metadata().owners().any(|it| it["kind"] == "InstanceSet")
+        || pod.metadata().owners().any(|owner| owner["kind"] == "InstanceSet")
 }

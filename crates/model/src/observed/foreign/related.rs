@@ -55,7 +55,7 @@ pub fn objects<'a>(
     // The PVC of a member that has left is not taken over. A plan would delete it as the rest of a scale-in.
     let is_member = |pod: &str| {
         observed.objects.contains_key(&ObjectKey::namespaced(Kind::Pod, &stack.namespace, pod))
-            || observed.topology(&cluster.name).is_some_and(|it| it.lists_host(pod))
+            || observed.topology(&cluster.name).is_some_and(|topology| topology.lists_host(pod))
     };
     let claims = sets.iter().flat_map(|set| observed.claims_of(set)).map(|(key, _)| key.clone());
     let claims = claims.filter(|key| stack.names.member_of_claim(key).is_some_and(is_member));
@@ -74,8 +74,9 @@ pub fn numeric_ports(service: &LiveObject, pods: &[&LiveObject]) -> Value {
         selected.flat_map(|pod| pod.as_pod().containers()).flat_map(ContainerView::ports).collect();
     let numeric = |port: &Value| {
         let mut port = port.clone();
-        if let Some(named) =
-            declared.iter().find(|it| it["name"].is_string() && it["name"] == port["targetPort"])
+        if let Some(named) = declared
+            .iter()
+            .find(|declared| declared["name"].is_string() && declared["name"] == port["targetPort"])
         {
             port["targetPort"] = named["containerPort"].clone();
         }

@@ -177,7 +177,8 @@ impl<'a> FaultyWorld<'a> {
         let scene = self.scene;
         let lease = StackLock::key(&scene.namespace, &scene.stack);
         let held = scene.sandbox.modify_cluster(|cluster| {
-            let holder = cluster.get(&lease).and_then(|it| it.pointer("/spec/holderIdentity"));
+            let holder =
+                cluster.get(&lease).and_then(|lease| lease.pointer("/spec/holderIdentity"));
             holder.and_then(Value::as_str) == Some(&self.holder)
         });
         if held && !self.faults.values().any(|fault| fault.may_leak_lock()) {

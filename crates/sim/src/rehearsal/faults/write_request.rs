@@ -18,7 +18,7 @@ pub(crate) enum WriteRequest {
 impl WriteRequest {
     /// True for an action, unless a backup step performs it on one of its Jobs. No plan lists those actions.
     pub(crate) fn is_step_action(&self) -> bool {
-        let is_worker = |it: &ObjectKey| it.kind == Kind::Job && it.name.starts_with("restic-");
+        let is_worker = |key: &ObjectKey| key.kind == Kind::Job && key.name.starts_with("restic-");
         matches!(self, Self::Perform(action) if !action.object().is_some_and(is_worker))
     }
 }

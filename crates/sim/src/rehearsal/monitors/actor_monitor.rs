@@ -49,7 +49,8 @@ pub(crate) struct RequestContext<'a> {
 
 impl ActorMonitor {
     pub(crate) fn start_plan(&mut self, plan: &Arc<Plan>) {
-        let known = plan.basis.databases.iter().map(|(name, it)| (name, &it.cluster_id));
+        let known =
+            plan.basis.databases.iter().map(|(name, database)| (name, &database.cluster_id));
         // A cluster whose PVCs were deleted bootstraps again, so its ID in the state no longer applies.
         let names = &plan.inventory.pools;
         let has_claims = |cluster: &str| {
@@ -60,7 +61,7 @@ impl ActorMonitor {
         };
         let applies = |cluster: &str| {
             let entry = plan.inventory.clusters.get(cluster);
-            entry.is_some_and(|it| !it.cluster_id.is_empty()) || has_claims(cluster)
+            entry.is_some_and(|entry| !entry.cluster_id.is_empty()) || has_claims(cluster)
         };
         let known = known.chain(plan.basis.ids.iter().filter(|(name, _)| applies(name)));
         self.cluster_ids.extend(known.map(|(name, id)| (name.clone(), id.clone())));

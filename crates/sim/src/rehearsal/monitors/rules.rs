@@ -42,31 +42,31 @@ impl SafetyMonitor {
         let inventory = inventory.and_then(|inventory| Inventory::from_config_map(inventory).ok());
         let index = inventory
             .as_ref()
-            .map_or_else(|| with_initial_names(stack).names, |it| it.pools.clone());
+            .map_or_else(|| with_initial_names(stack).names, |inventory| inventory.pools.clone());
         let names = inventory
             .map_or_else(|| with_initial_names(stack).renames, |inventory| inventory.names);
         let retained = stack.storage.values().filter(|tier| tier.reclaim == Reclaim::Retain);
         let retained: Vec<ResourceAddress> =
             retained.map(|tier| ResourceAddress::tier(&tier.name)).collect();
-        let moved = stack.moved.iter().map(|it| &it.from);
+        let moved = stack.moved.iter().map(|rename| &rename.from);
         let moved =
             moved.filter(|from| stack.final_address(from).is_some_and(|to| retained.contains(&to)));
         let original = retained.iter().map(|tier| names.original_address(tier));
         let retained = retained.iter().chain(moved).cloned().chain(original);
-        let pools = stack.clusters.iter().flat_map(|(cluster, it)| {
-            it.pools.keys().map(move |pool| ResourceAddress::pool(cluster, pool))
+        let pools = stack.clusters.iter().flat_map(|(cluster, declared)| {
+            declared.pools.keys().map(move |pool| ResourceAddress::pool(cluster, pool))
         });
         let declared = pools.filter_map(|pool| match names.original_address(&pool) {
             ResourceAddress::Pool(cluster, pool) => Some(index.set_name(&cluster, &pool)),
             ResourceAddress::Tier(_) | ResourceAddress::Cluster(_) => None,
         });
         let has_control_pool =
-            |cluster: &&Declared| cluster.pools.values().any(|it| it.role == Role::Control);
-        let original = |it: &Declared| {
-            names.original_address(&ResourceAddress::cluster(&it.name)).name().to_owned()
+            |cluster: &&Declared| cluster.pools.values().any(|pool| pool.role == Role::Control);
+        let original = |cluster: &Declared| {
+            names.original_address(&ResourceAddress::cluster(&cluster.name)).name().to_owned()
         };
         let voting = stack.clusters.values().filter(has_control_pool).map(original);
-        let engines = stack.clusters.values().map(|it| (original(it), it.engine));
+        let engines = stack.clusters.values().map(|cluster| (original(cluster), cluster.engine));
         let prepared = stack.storage.values().filter(|tier| tier.prepare.is_some());
         let mut rules = Self {
             stack: stack.name.clone(),
@@ -456,7 +456,9 @@ impl SafetyMonitor {
         let changed: Vec<String> = self
             .foreign
             .iter()
-            .filter(|(key, before)| cluster.objects.get(key).map(|it| &it.value) != Some(*before))
+            .filter(|(key, before)| {
+                cluster.objects.get(key).map(|object| &object.value) != Some(*before)
+            })
             .map(|(key, _)| format!("rule 1: {key} has changed although the stack does not own it"))
             .collect();
         self.violations.extend(changed);
@@ -528,7 +530,8 @@ impl SafetyMonitor {
             .collect();
         for (key, now) in &sets {
             let before = self.replicas.get(key).copied().unwrap_or_default();
-            let members = (*now..before).filter(|it| is_member(cluster, key, *it)).count();
+            let members =
+                (*now..before).filter(|ordinal| is_member(cluster, key, *ordinal)).count();
             if members > 0 && !self.scaled_in.contains(&(key.clone(), *now)) {
                 self.violations.insert(format!(
                     "rule 2: scaling in {key} removes a member that the database still lists"

@@ -174,8 +174,8 @@ pub(crate) fn edit(
     merge_patch(value, patch);
     // The API server omits an empty map.
     if let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.retain(|name, it| {
-            name != "annotations" || it.as_object().is_none_or(|it| !it.is_empty())
+        metadata.retain(|name, field| {
+            name != "annotations" || field.as_object().is_none_or(|map| !map.is_empty())
         });
     }
     restore_server_fields(&live.value, value);
@@ -268,9 +268,13 @@ pub(crate) fn begin_deletion(cluster: &mut SimCluster, key: &ObjectKey) {
     if key.kind == Kind::ConfigMap {
         // The garbage collector deletes the lists of backups together with the stack's state.
         let owner = cluster.get(key).map(uid);
-        let is_owned =
-            |_: &ObjectKey, it: &Value| Some(text(it, "/metadata/ownerReferences/0/uid")) == owner;
-        cluster.keys_where(Kind::ConfigMap, is_owned).iter().for_each(|it| cluster.remove(it));
+        let is_owned = |_: &ObjectKey, config_map: &Value| {
+            Some(text(config_map, "/metadata/ownerReferences/0/uid")) == owner
+        };
+        cluster
+            .keys_where(Kind::ConfigMap, is_owned)
+            .iter()
+            .for_each(|owned| cluster.remove(owned));
     }
     if !needs_cleanup {
         cluster.remove(key);

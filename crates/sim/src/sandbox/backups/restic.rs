@@ -47,10 +47,16 @@ pub(super) fn begin_transfer(
     let Some(worker) = workers.get_mut(pod) else { return Duration::ZERO };
     let Some(repository) = repositories.get_mut(&worker.repository) else { return Duration::ZERO };
     let bytes = match command {
-        WorkerCommand::Download { snapshot, directory } => {
-            repository.snapshots.get(snapshot).and_then(|it| it.files.get(directory)).map(size)
-        }
-        _ => worker.staging.as_ref().and_then(|it| staging.get(it)).map(|it| total(&it.files)),
+        WorkerCommand::Download { snapshot, directory } => repository
+            .snapshots
+            .get(snapshot)
+            .and_then(|snapshot| snapshot.files.get(directory))
+            .map(size),
+        _ => worker
+            .staging
+            .as_ref()
+            .and_then(|key| staging.get(key))
+            .map(|directory| total(&directory.files)),
     };
     repository.locks.insert(worker.host.clone(), cluster.clock_ms);
     worker.transfer = Some((cluster.clock_ms, bytes.unwrap_or(0)));
@@ -67,7 +73,7 @@ pub(super) fn run(
     let worker = cluster.backups.workers.get_mut(pod).ok_or("the container is not running")?;
     let result = if *command == WorkerCommand::Heartbeat {
         worker.heartbeat_ms = now;
-        Ok(worker.transfer.map(|it| progress(it, now)).unwrap_or_default())
+        Ok(worker.transfer.map(|transfer| progress(transfer, now)).unwrap_or_default())
     } else {
         worker.transfer = None;
         let (worker, uid) = (worker.clone(), cluster.next_uid());
@@ -100,7 +106,7 @@ fn execute(
     let mut output = String::new();
     match command {
         WorkerCommand::Heartbeat => {}
-        WorkerCommand::Marks => output.extend(staging.marks.iter().map(|it| format!("{it}\n"))),
+        WorkerCommand::Marks => output.extend(staging.marks.iter().map(|mark| format!("{mark}\n"))),
         WorkerCommand::Mark(name) => drop(staging.marks.insert(name.clone())),
         WorkerCommand::Unmark => staging.marks.clear(),
         WorkerCommand::Open { create } => {
@@ -109,7 +115,7 @@ fn execute(
         }
         WorkerCommand::Snapshots => {
             let snapshots = open(backups, worker, false)?.snapshots.iter();
-            let listed = snapshots.map(|(id, it)| json!({ "id": id, "tags": it.tags }));
+            let listed = snapshots.map(|(id, snapshot)| json!({ "id": id, "tags": snapshot.tags }));
             output = listed.collect::<Value>().to_string();
         }
         WorkerCommand::Upload { tags, .. } => {
@@ -125,7 +131,7 @@ fn execute(
         }
         WorkerCommand::Download { snapshot, directory } => {
             let stored = open(backups, worker, false)?.snapshots.get(snapshot);
-            let rows = stored.and_then(|it| it.files.get(directory));
+            let rows = stored.and_then(|snapshot| snapshot.files.get(directory));
             let rows = rows.ok_or_else(|| missing(&format!("{snapshot}:files/{directory}")))?;
             if is_corrupt && !rows.is_empty() {
                 return Err((1, CORRUPT.to_owned()));
@@ -180,14 +186,14 @@ fn exclusive(repository: &mut SimRepository) -> Result<&mut SimRepository, Failu
 
 /// Adds a snapshot, and returns restic's summary. A series that an earlier snapshot has adds no bytes.
 fn store(repository: &mut SimRepository, id: &str, snapshot: SimSnapshot) -> String {
-    let stored = || repository.snapshots.values().flat_map(|it| it.files.values());
+    let stored = || repository.snapshots.values().flat_map(|snapshot| snapshot.files.values());
     let all = || snapshot.files.values().flatten();
-    let new = all().filter(|(name, series)| !stored().any(|it| it.get(*name) == Some(series)));
+    let new = all().filter(|(name, series)| !stored().any(|rows| rows.get(*name) == Some(series)));
     let summary = json!({
         "snapshot_id": id,
         "total_files_processed": all().count(),
         "total_bytes_processed": total(&snapshot.files),
-        "data_added": new.fold(0, |sum: u64, (_, it)| sum.saturating_add(it.bytes)),
+        "data_added": new.fold(0, |sum: u64, (_, series)| sum.saturating_add(series.bytes)),
     });
     repository.snapshots.insert(id.to_owned(), snapshot);
     summary.to_string()

@@ -56,16 +56,17 @@ pub(super) fn serve(
         }
     }
     let stored = cluster.backups.rows.get(&key);
-    let rows = |name: &str| stored.and_then(|it| it.get(name)).into_iter().flatten();
+    let rows = |name: &str| stored.and_then(|databases| databases.get(name)).into_iter().flatten();
     Ok(match *request {
         DataRequest::TimeBounds(_, database) => {
-            let start = rows(&database.name).map(|(_, it)| it.start * TICKS_PER_SECOND).min();
-            let end = rows(&database.name).map(|(_, it)| it.end * TICKS_PER_SECOND).max();
+            let start =
+                rows(&database.name).map(|(_, series)| series.start * TICKS_PER_SECOND).min();
+            let end = rows(&database.name).map(|(_, series)| series.end * TICKS_PER_SECOND).max();
             DataResponse::TimeBounds(start.zip(end).map(|(start, end)| TimeRange { start, end }))
         }
         DataRequest::Fingerprint(_, database, range) => {
             let all = rows(&database.name);
-            let all = all.filter_map(|(name, it)| Some((name.clone(), digest(it, range)?)));
+            let all = all.filter_map(|(name, series)| Some((name.clone(), digest(series, range)?)));
             DataResponse::Fingerprint(all.collect())
         }
         DataRequest::Operate(_, member, operation) => {
@@ -76,7 +77,8 @@ pub(super) fn serve(
         | DataRequest::Query(..)
         | DataRequest::Command(..)
         | DataRequest::Worker(..) => {
-            let names = &listed(topology) | &stored.into_iter().flat_map(|it| it.keys()).collect();
+            let names = &listed(topology)
+                | &stored.into_iter().flat_map(|databases| databases.keys()).collect();
             let databases = names.into_iter().map(|name| definition(name, topology)).collect();
             DataResponse::Definitions(Definitions { databases, ..Definitions::default() })
         }
@@ -100,17 +102,17 @@ fn derive(
         all.entry(database.to_owned()).or_default().insert(format!("sensor{id}"), series);
     };
     let sim = cluster.databases.get(&format!("{}/{}", scope.namespace, scope.cluster));
-    if let Some((count, bytes)) = sim.and_then(|it| it.loaded_ranges()) {
+    if let Some((count, bytes)) = sim.and_then(|sim| sim.loaded_ranges()) {
         let mut in_turn = topology.databases.keys().cycle();
         for id in 0..count.cast_signed() {
-            add(in_turn.next().map_or(DEFAULT_DATABASE, |it| it), id, bytes);
+            add(in_turn.next().map_or(DEFAULT_DATABASE, |name| name), id, bytes);
         }
         return Ok(all);
     }
     let map = databases::query_replica_map(cluster, scope, topology)?;
     for (index, id) in map.layout.groups().zip(&map.groups) {
         let (group, sizes) = (map.layout.group(index), map.layout.all_bytes());
-        let bytes = map.layout.replicas(index).map(|it| sizes[it]).max().unwrap_or(0);
+        let bytes = map.layout.replicas(index).map(|replica| sizes[replica]).max().unwrap_or(0);
         // IoTDB has no empty data regions, but its older releases report no sizes.
         let is_filled = topology.databases.is_empty() || bytes > EMPTY_VGROUP_BYTES;
         if group.kind == RegionKind::Data && is_filled {
@@ -122,7 +124,7 @@ fn derive(
 
 /// The text of the only definition is the number of region groups.
 fn definition(name: &str, topology: &Topology) -> DatabaseDefinition {
-    let groups = topology.databases.get(name).map_or(0, |it| it.groups).to_string();
+    let groups = topology.databases.get(name).map_or(0, |database| database.groups).to_string();
     let time_column = Some("time".to_owned());
     DatabaseDefinition {
         name: name.to_owned(),
@@ -136,7 +138,7 @@ fn definition(name: &str, topology: &Topology) -> DatabaseDefinition {
 /// Returns the first second in a range, and the first second after it.
 fn seconds(range: TimeRange) -> [i64; 2] {
     [range.start, range.end]
-        .map(|it| it.saturating_add(TICKS_PER_SECOND - 1).div_euclid(TICKS_PER_SECOND))
+        .map(|ticks| ticks.saturating_add(TICKS_PER_SECOND - 1).div_euclid(TICKS_PER_SECOND))
 }
 
 fn digest(series: &SimSeries, range: TimeRange) -> Option<SeriesDigest> {
@@ -154,10 +156,11 @@ fn staging(
 ) -> Result<String, String> {
     let find = || {
         let pod = cluster.get(&member.pod).filter(|_| cluster.is_serving(&member.pod))?;
-        let directory = driver(scope.engine).info().backups.map(|it| it.staging_directory());
-        let claim = match directory.and_then(|it| StagingVolume::find(pod, it)) {
-            Some(it) => {
-                ObjectKey::namespaced(Kind::PersistentVolumeClaim, &scope.namespace, it.claim)
+        let directory =
+            driver(scope.engine).info().backups.map(|backups| backups.staging_directory());
+        let claim = match directory.and_then(|directory| StagingVolume::find(pod, directory)) {
+            Some(volume) => {
+                ObjectKey::namespaced(Kind::PersistentVolumeClaim, &scope.namespace, volume.claim)
             }
             None => pod_claims(&member.pod, pod).into_iter().next()?,
         };
@@ -179,7 +182,8 @@ fn operate(
     match operation {
         DataOperation::Export(units, _) => {
             let export = |unit: &ExportUnit| {
-                let rows = backups.rows.get(key).and_then(|it| it.get(&unit.database));
+                let rows =
+                    backups.rows.get(key).and_then(|databases| databases.get(&unit.database));
                 (unit.directory.clone(), share(rows.unwrap_or(&SimRows::new()), unit, topology))
             };
             let files: Vec<_> = units.iter().map(export).collect();
@@ -194,7 +198,10 @@ fn operate(
             cluster.revision += 1;
         }
         DataOperation::Import(unit, target) => {
-            let file = backups.staging.get(&staging).and_then(|it| it.files.get(&unit.directory));
+            let file = backups
+                .staging
+                .get(&staging)
+                .and_then(|staging| staging.files.get(&unit.directory));
             let file = file.ok_or_else(|| format!("files/{} does not exist", unit.directory))?;
             let rows = backups.rows.entry(key.to_owned()).or_default();
             let rows = rows.entry(target.name.clone()).or_default();
@@ -207,8 +214,9 @@ fn operate(
             cluster.revision += 1;
         }
         DataOperation::DeleteRows(database, range) => {
-            let rows = backups.rows.get_mut(key).and_then(|it| it.get_mut(&database.name));
-            rows.into_iter().for_each(|rows| rows.retain(|_, it| trim(it, range)));
+            let rows =
+                backups.rows.get_mut(key).and_then(|databases| databases.get_mut(&database.name));
+            rows.into_iter().for_each(|rows| rows.retain(|_, series| trim(series, range)));
         }
         _ => {}
     }
@@ -218,15 +226,16 @@ fn operate(
 /// Returns the rows of a unit. If its directory is the ID of a region, the database's series are divided among its regions.
 fn share(rows: &SimRows, unit: &ExportUnit, topology: &Topology) -> SimRows {
     let regions = topology.replicas.iter().flat_map(|map| {
-        let all = map.layout.groups().map(|it| map.layout.group(it)).zip(&map.groups);
-        all.filter(|(it, _)| {
-            it.kind == RegionKind::Data && map.databases[it.database as usize] == unit.database
+        let all = map.layout.groups().map(|index| map.layout.group(index)).zip(&map.groups);
+        all.filter(|(group, _)| {
+            group.kind == RegionKind::Data
+                && map.databases[group.database as usize] == unit.database
         })
     });
     let regions: Vec<String> = regions.map(|(_, id)| id.to_string()).collect();
     let (first, step) = regions
         .iter()
-        .position(|it| *it == unit.directory)
+        .position(|region| *region == unit.directory)
         .map_or((0, 1), |at| (at, regions.len()));
     rows.clone().into_iter().skip(first).step_by(step).collect()
 }

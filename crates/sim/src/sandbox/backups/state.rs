@@ -78,13 +78,13 @@ impl SimBackups {
     }
 
     pub(super) fn clean(&mut self, staging: Option<&String>) {
-        if let Some(staging) = staging.and_then(|it| self.staging.get_mut(it)) {
+        if let Some(staging) = staging.and_then(|key| self.staging.get_mut(key)) {
             staging.files.clear();
         }
-        self.staging.retain(|_, it| *it != SimStaging::default());
+        self.staging.retain(|_, staging| *staging != SimStaging::default());
     }
 }
 
 pub(super) fn size(rows: &SimRows) -> u64 {
-    rows.values().fold(0, |sum, it| sum.saturating_add(it.bytes))
+    rows.values().fold(0, |sum, series| sum.saturating_add(series.bytes))
 }

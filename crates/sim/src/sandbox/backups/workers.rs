@@ -22,17 +22,20 @@ pub(crate) fn is_worker(object: &Value) -> bool {
 /// Records that a pod's script has started. The script first removes the files of an earlier run.
 pub(crate) fn start(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
     let claim = |name: &str| {
-        let volume = list(pod, "/spec/volumes").iter().find(|it| it["name"] == name)?;
+        let volume = list(pod, "/spec/volumes").iter().find(|volume| volume["name"] == name)?;
         let name = text(volume, "/persistentVolumeClaim/claimName");
         Some(ObjectKey::namespaced(Kind::PersistentVolumeClaim, key.namespace.as_deref()?, name))
     };
     let mut variables = list(pod, "/spec/containers/0/env").iter();
-    let location = variables.find(|it| it["name"] == "RESTIC_REPOSITORY");
-    let on_claim = claim("repository").and_then(|it| cluster.get(&it)).map(uid);
+    let location = variables.find(|variable| variable["name"] == "RESTIC_REPOSITORY");
+    let on_claim = claim("repository").and_then(|claim| cluster.get(&claim)).map(uid);
     let worker = SimWorker {
         host: text(pod, "/spec/hostname").to_owned(),
-        repository: on_claim.or(location.map(|it| text(it, "/value"))).unwrap_or_default().into(),
-        staging: claim("member").and_then(|it| claim_data_id(cluster, pod, &it)),
+        repository: on_claim
+            .or(location.map(|variable| text(variable, "/value")))
+            .unwrap_or_default()
+            .into(),
+        staging: claim("member").and_then(|claim| claim_data_id(cluster, pod, &claim)),
         heartbeat_ms: cluster.clock_ms,
         transfer: None,
     };
@@ -49,7 +52,7 @@ pub(crate) fn kill(cluster: &mut SimCluster, key: &ObjectKey) {
 /// Ends the scripts that are terminated or have no heartbeat, and deletes the Jobs that have expired or lost their owner.
 pub(crate) fn run(cluster: &mut SimCluster) {
     for (key, worker) in cluster.backups.workers.clone() {
-        let stage = cluster.pods.get(&key).map(|it| it.stage);
+        let stage = cluster.pods.get(&key).map(|lifecycle| lifecycle.stage);
         let is_abandoned = cluster.clock_ms >= worker.heartbeat_ms + HEARTBEAT_TIMEOUT_MS;
         if stage.is_none() {
             // The pod was force-deleted, or its node was.

@@ -18,7 +18,9 @@ pub(crate) struct FreeVolumes(BTreeMap<String, BTreeMap<String, Vec<ObjectKey>>>
 impl FreeVolumes {
     pub(crate) fn new(cluster: &SimCluster) -> Self {
         let mut free = Self(BTreeMap::new());
-        for (key, volume) in cluster.of_kind(Kind::PersistentVolume).filter(|(_, it)| is_free(it)) {
+        for (key, volume) in
+            cluster.of_kind(Kind::PersistentVolume).filter(|(_, volume)| is_free(volume))
+        {
             let by_host =
                 free.0.entry(text(volume, "/spec/storageClassName").to_owned()).or_default();
             by_host
@@ -56,7 +58,7 @@ pub(crate) fn pinned_host(volume: &Value) -> Option<&str> {
     let [term] = list(volume, "/spec/nodeAffinity/required/nodeSelectorTerms") else { return None };
     let rule = list(term, "/matchExpressions")
         .iter()
-        .find(|it| it["key"] == LABEL_HOSTNAME && it["operator"] == "In")?;
+        .find(|rule| rule["key"] == LABEL_HOSTNAME && rule["operator"] == "In")?;
     let [host] = list(rule, "/values") else { return None };
     host.as_str()
 }

@@ -57,8 +57,8 @@ fn reconcile(cluster: &mut SimCluster, key: &ObjectKey, job: &Value) {
         return;
     }
     let deadline = at(job, "/spec/activeDeadlineSeconds").as_i64();
-    let is_past_deadline =
-        deadline.is_some_and(|it| cluster.seconds_since(text(job, "/status/startTime")) >= it);
+    let is_past_deadline = deadline
+        .is_some_and(|seconds| cluster.seconds_since(text(job, "/status/startTime")) >= seconds);
     if failed as u64 > at(job, "/spec/backoffLimit").as_u64().unwrap_or(6) {
         let reason = ("BackoffLimitExceeded", "Job has reached the specified backoff limit");
         finish(cluster, key, "Failed", reason);

@@ -372,7 +372,7 @@ fn enter_stage(cluster: &mut SimCluster, key: &ObjectKey, stage: PodStage) {
 /// Marks a running, unready container as having passed its startup probe.
 fn pass_startup_probe(cluster: &mut SimCluster, key: &ObjectKey) {
     let has_passed = |pod: &Value| {
-        list(pod, "/status/containerStatuses").iter().all(|it| it["started"] == json!(true))
+        list(pod, "/status/containerStatuses").iter().all(|status| status["started"] == json!(true))
     };
     if cluster.get(key).is_some_and(|pod| !has_passed(pod)) {
         cluster.modify("kubelet", key, |pod| {
@@ -424,8 +424,9 @@ fn write_status(
         }
         status
     });
-    let unchanged = live.condition("Ready").filter(|it| it["status"] == is(ready));
-    let ready_since = unchanged.and_then(|it| it["lastTransitionTime"].as_str()).unwrap_or(&now);
+    let unchanged = live.condition("Ready").filter(|condition| condition["status"] == is(ready));
+    let ready_since =
+        unchanged.and_then(|condition| condition["lastTransitionTime"].as_str()).unwrap_or(&now);
     let mut status = json!({
         "phase": if running { "Running" } else { "Pending" },
         "startTime": at(pod, "/status/startTime"),

@@ -154,7 +154,7 @@ impl<'a> SchedulingContext<'a> {
         };
         let anti_affinity = list(pod, REQUIRED_ANTI_AFFINITY).iter().map(&mut count).collect();
         let preferred = list(pod, PREFERRED_ANTI_AFFINITY).iter();
-        let avoided = preferred.map(|it| count(at(it, "/podAffinityTerm"))).collect();
+        let avoided = preferred.map(|term| count(at(term, "/podAffinityTerm"))).collect();
         Self { cluster, occupancy, free, key, pod, spread, anti_affinity, avoided }
     }
 
@@ -328,7 +328,8 @@ fn spread_constraints(
 ) -> Vec<SpreadConstraint> {
     let constraints = list(pod, "/spec/topologySpreadConstraints").iter();
     let required = constraints.filter(|one| text(one, "/whenUnsatisfiable") == "DoNotSchedule");
-    let labels: Vec<&str> = required.clone().map(|it| text(it, "/topologyKey")).collect();
+    let labels: Vec<&str> =
+        required.clone().map(|constraint| text(constraint, "/topologyKey")).collect();
     let spread = required.map(|constraint| {
         let label = text(constraint, "/topologyKey");
         let query = (&key.namespace, label, at(constraint, "/labelSelector"));

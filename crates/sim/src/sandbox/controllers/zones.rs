@@ -24,8 +24,8 @@ pub(crate) fn assign(cluster: &mut SimCluster, nodes: &[ObjectKey]) {
     for node in unlabeled {
         let zone = ZONES.into_iter().min_by_key(|zone| counts.get(*zone)).unwrap_or_default();
         *counts.entry(zone.to_owned()).or_default() += 1;
-        cluster.modify("sandbox", node, |it| {
-            put(it, &["metadata", "labels", LABEL_ZONE], json!(zone))
+        cluster.modify("sandbox", node, |node| {
+            put(node, &["metadata", "labels", LABEL_ZONE], json!(zone))
         });
     }
 }

@@ -14,7 +14,7 @@ use crate::sandbox::SimCluster;
 /// True for a ConfigMap beside the state, such as the list of backups. It has no stack label, and commands rewrite it without the lock.
 pub(super) fn is_record(key: &ObjectKey, value: &Value) -> bool {
     let files = ["/data/backups.json", "/data/history.json", "/data/unattended.json"];
-    key.kind == Kind::ConfigMap && files.iter().any(|it| !text(value, it).is_empty())
+    key.kind == Kind::ConfigMap && files.iter().any(|file| !text(value, file).is_empty())
 }
 
 impl SafetyMonitor {

@@ -17,13 +17,15 @@ impl SafetyMonitor {
         }
         let path = text(manifest, "/spec/template/spec/volumes/0/hostPath/path");
         let nodes = at(manifest, "/spec/template/spec/nodeSelector");
-        let node = nodes.and_then(|it| it.get(LABEL_HOSTNAME)?.as_str()).unwrap_or_default();
+        let node =
+            nodes.and_then(|selector| selector.get(LABEL_HOSTNAME)?.as_str()).unwrap_or_default();
         if !actor.may_delete {
             self.report(format!("rule 9: {path} on {node} is wiped without `--consent`"));
         }
         let mut claims = cluster.of_kind(Kind::PersistentVolumeClaim);
-        let volume =
-            cluster.of_kind(Kind::PersistentVolume).find(|(_, it)| is_volume_at(it, node, path));
+        let volume = cluster
+            .of_kind(Kind::PersistentVolume)
+            .find(|(_, volume)| is_volume_at(volume, node, path));
         let is_released = volume.is_some_and(|(_, volume)| {
             let claim = text(volume, "/spec/claimRef/uid");
             text(volume, "/status/phase") == "Released"
@@ -45,8 +47,9 @@ impl SafetyMonitor {
             let (node, path) =
                 (text(value, "/spec/nodeName"), text(value, "/spec/volumes/0/hostPath/path"));
             let mut volumes = cluster.of_kind(Kind::PersistentVolume);
-            let bound =
-                |it: &Value| is_volume_at(it, node, path) && text(it, "/status/phase") == "Bound";
+            let bound = |volume: &Value| {
+                is_volume_at(volume, node, path) && text(volume, "/status/phase") == "Bound"
+            };
             if volumes.any(|(_, volume)| bound(volume)) {
                 self.report(format!("rule 8: {path} on {node} is wiped while its volume is bound"));
             }

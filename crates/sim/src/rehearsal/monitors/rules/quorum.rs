@@ -130,7 +130,7 @@ impl SafetyMonitor {
                 quorum.0 != *name || ready.get(quorum).copied().unwrap_or(0) == *desired
             });
             let mut pods =
-                cluster.of_kind(Kind::Pod).filter(|(_, it)| label(it, LABEL_CLUSTER) == name);
+                cluster.of_kind(Kind::Pod).filter(|(_, pod)| label(pod, LABEL_CLUSTER) == name);
             all_ready && !pods.any(|(key, pod)| self.has_incompatible_version(cluster, key, pod))
         };
         self.full_restarts =

@@ -25,8 +25,9 @@ impl SeparationMonitor {
         original_name: impl Fn(&tsinfra_model::stack::Cluster) -> String,
     ) -> Self {
         let consents = stack.clusters.values().flat_map(|cluster| {
-            FailureDomain::ALL
-                .map(|it| (consent_address(stack, &cluster.name, it), (original_name(cluster), it)))
+            FailureDomain::ALL.map(|domain| {
+                (consent_address(stack, &cluster.name, domain), (original_name(cluster), domain))
+            })
         });
         Self { consents: consents.collect(), ..Self::default() }
     }
@@ -56,11 +57,12 @@ impl SafetyMonitor {
         let is_done = |watch: &&PlacementWatch| {
             let DatabaseScope { namespace, cluster: name, .. } = &watch.database;
             let simulated = cluster.databases.get(&format!("{namespace}/{name}"));
-            watch.holders.is_empty() || simulated.is_none_or(|it| !it.has_pending_work())
+            watch.holders.is_empty()
+                || simulated.is_none_or(|database| !database.has_pending_work())
         };
         let done = self.separation.pending.values().filter(is_done);
         let done: Vec<(String, bool)> =
-            done.map(|it| (it.database.cluster.clone(), it.holders.is_empty())).collect();
+            done.map(|watch| (watch.database.cluster.clone(), watch.holders.is_empty())).collect();
         for (name, is_empty) in done {
             if is_empty || self.check_separation(cluster, &name) {
                 self.separation.pending.remove(&name);
@@ -102,9 +104,9 @@ impl PlacementWatch {
             let pod = ObjectKey::namespaced(Kind::Pod, &self.database.namespace, host(address));
             let node = cluster.get(&pod).map_or("", |pod| text(pod, "/spec/nodeName"));
             let live = cluster.get(&ObjectKey::cluster_scoped(Kind::Node, node));
-            let zone =
-                live.map(|it| it["metadata"]["labels"][LABEL_ZONE].as_str().unwrap_or_default());
-            let found = [live.map(|_| node), zone].map(|it| it.map(str::to_owned));
+            let zone = live
+                .map(|node| node["metadata"]["labels"][LABEL_ZONE].as_str().unwrap_or_default());
+            let found = [live.map(|_| node), zone].map(|name| name.map(str::to_owned));
             let is_added = is_autoscaled && !is_first && !self.locations.contains_key(address);
             let first = self.locations.entry(address.clone()).or_insert_with(|| found.clone());
             if is_added || live.is_some() && *first != found {
@@ -121,16 +123,18 @@ impl PlacementWatch {
         before: &BTreeSet<String>,
         after: &BTreeSet<String>,
     ) -> bool {
-        let named = self.locations.values().filter_map(|it| it[at].as_deref());
+        let named = self.locations.values().filter_map(|location| location[at].as_deref());
         let named: BTreeSet<&str> = named.filter(|name| !name.is_empty()).collect();
-        if named.len() < 2 || before.union(after).any(|it| self.rescheduled.contains(it)) {
+        if named.len() < 2 || before.union(after).any(|address| self.rescheduled.contains(address))
+        {
             return false;
         }
         let exposure = |holders: &BTreeSet<String>| {
             let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
             for address in holders {
                 // A member whose node is gone counts as a domain of its own.
-                let domain = self.locations.get(address).and_then(|it| it[at].as_deref());
+                let domain =
+                    self.locations.get(address).and_then(|location| location[at].as_deref());
                 *counts.entry(domain.unwrap_or(address)).or_default() += 1;
             }
             (counts.len(), counts.values().any(|count| 2 * count >= holders.len()))
