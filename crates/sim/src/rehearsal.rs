@@ -8,7 +8,6 @@
 pub mod monitors;
 mod actor;
 mod converge;
-mod trial_report;
 pub mod faults;
 mod fix;
 pub mod sample;

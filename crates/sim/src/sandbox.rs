@@ -27,17 +27,14 @@
 //! - a PVC that is emptied or lost under a running database
 //! - field ownership by operation and subresource
 
-mod values;
+pub(crate) mod values;
 mod api_server;
 mod controllers;
 mod copy_on_write;
-mod shared_map;
-mod directory_state;
 mod fault_state;
 mod cluster;
 mod certificates;
-mod databases;
-mod replication;
+pub(crate) mod databases;
 mod directories;
 mod backups;
 mod prerequisites;
@@ -48,17 +45,19 @@ mod views;
 mod observe;
 mod store;
 
-use std::cell::RefCell;
+use std::cell::{Ref, RefCell};
 use std::future::poll_fn;
 use std::path::Path;
 use std::task::Poll;
 use std::time::Duration;
 
-use api_server::errors::SimApiError;
+use api_server::requests::{check_uid, patch_with};
+use api_server::{SimApiError, requests};
 pub use backups::state::SimBackups;
-pub use cluster::{PodLifecycle, PodStage, SimCluster, SimEvent};
+use cluster::millis;
+pub use cluster::{Directories, PodLifecycle, PodStage, SimCluster, SimEvent};
+use controllers::{nodes, ticks};
 pub use db_engine::simulated::{Load, LoadError};
-pub use directory_state::Directories;
 pub use fault_state::{DatabaseFault, FaultTarget, InjectedFaults};
 pub use from_observed::StoppedDatabases;
 pub use prerequisites::Prerequisites;
@@ -81,7 +80,7 @@ use views::ViewCache;
 const INITIAL_NODES: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
 
 /// A simulated Kubernetes cluster with simulated databases.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Sandbox {
     cluster: RefCell<SimCluster>,
     store: Option<Store>,
@@ -98,7 +97,7 @@ impl Sandbox {
     pub fn open(dir: &Path) -> Result<Self, SandboxError> {
         let store = Store::lock(dir)?;
         let mut cluster = store::load(dir)?.unwrap_or_else(initial_cluster);
-        if let Some(advanced) = controllers::ticks::advance_between_commands(&cluster) {
+        if let Some(advanced) = ticks::advance_between_commands(&cluster) {
             store.save(&advanced)?;
             cluster = advanced;
         }
@@ -148,6 +147,11 @@ impl Sandbox {
         result
     }
 
+    /// Borrows the cluster. The sandbox must not change until the borrow ends.
+    pub(crate) fn cluster(&self) -> Ref<'_, SimCluster> {
+        self.cluster.borrow()
+    }
+
     pub fn snapshot(&self) -> SimCluster {
         self.cluster.borrow().clone()
     }
@@ -185,22 +189,25 @@ impl Sandbox {
 
     /// Starts a wait for a change, with a timeout. Call [`yield_now`] next, then [`Self::continue_wait`].
     pub(crate) fn begin_wait(&self, scope: &ReadScope, timeout: Duration) -> PendingWait {
-        let timeout = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-        let end_ms = self.cluster.borrow().clock_ms.saturating_add(timeout);
-        PendingWait { end_ms, before: self.change_markers(&scope.databases) }
+        let end_ms = self.cluster().end_time_ms(timeout);
+        PendingWait {
+            end_ms,
+            revision: self.cluster().revision,
+            views: self.views(&scope.databases),
+        }
     }
 
     /// Advances virtual time until `wait` times out, or until an object or a watched database has changed since `wait` began.
     pub(crate) fn continue_wait(&self, scope: &ReadScope, wait: &PendingWait) {
         let mut ticked = false;
         // A changed object ends the wait, so the databases need not be queried.
-        while self.cluster.borrow().revision == wait.before.0
+        while self.cluster.borrow().revision == wait.revision
             && self.cluster.borrow().clock_ms < wait.end_ms
-            && self.change_markers(&scope.databases) == wait.before
+            && self.views(&scope.databases) == wait.views
         {
             let remaining = wait.end_ms - self.cluster.borrow().clock_ms;
             if scope.databases.is_empty() {
-                controllers::ticks::advance_until_change(&mut self.cluster.borrow_mut(), remaining);
+                ticks::advance_until_change(&mut self.cluster.borrow_mut(), remaining);
             } else {
                 self.tick_until_observable_change(&scope.databases, wait);
             }
@@ -218,13 +225,13 @@ impl Sandbox {
         let start = cluster.clone();
         let tick = |cluster: &mut SimCluster| {
             let remaining = wait.end_ms - cluster.clock_ms;
-            controllers::ticks::tick(cluster, remaining.min(controllers::ticks::TICK_MS));
+            ticks::tick(cluster, remaining.min(ticks::TICK_MS));
         };
         let mut before_change = start.clone();
         while cluster.clock_ms < wait.end_ms && cluster.revision == start.revision {
             before_change = cluster.clone();
             tick(&mut cluster);
-            if cluster.revision == start.revision && controllers::ticks::is_quiescent(&cluster) {
+            if cluster.revision == start.revision && ticks::is_quiescent(&cluster) {
                 cluster.clock_ms = wait.end_ms;
             }
         }
@@ -232,7 +239,7 @@ impl Sandbox {
             before_change = cluster.clone();
         }
         let view_has_changed = |cluster: &SimCluster| {
-            let mut watched = databases.iter().zip(&wait.before.1);
+            let mut watched = databases.iter().zip(&wait.views);
             watched.any(|(scope, before)| self.views.view(cluster, scope) != *before)
         };
         if view_has_changed(&before_change) {
@@ -243,17 +250,18 @@ impl Sandbox {
         }
     }
 
-    /// Returns the cluster's revision and each database's reported state. A waiting step compares them to detect a change.
-    fn change_markers(&self, databases: &[DatabaseScope]) -> (u64, Vec<DatabaseView>) {
-        let cluster = self.cluster.borrow();
-        let views = databases.iter().map(|scope| self.views.view(&cluster, scope)).collect();
-        (cluster.revision, views)
+    /// Returns each database's reported state.
+    fn views(&self, databases: &[DatabaseScope]) -> Vec<DatabaseView> {
+        databases.iter().map(|scope| self.views.view(&self.cluster(), scope)).collect()
     }
 }
 
 pub(crate) struct PendingWait {
     end_ms: u64,
-    before: (u64, Vec<DatabaseView>),
+    /// The cluster's revision when the wait began.
+    revision: u64,
+    /// The reported state of each watched database when the wait began.
+    views: Vec<DatabaseView>,
 }
 
 /// Yields once, so that other ready tasks run before virtual time advances. If those tasks advance the clock, the elapsed time
@@ -284,20 +292,19 @@ pub(crate) fn now<T>(future: impl Future<Output = T>) -> T {
 fn initial_cluster() -> SimCluster {
     let mut cluster = SimCluster::empty(1);
     for name in INITIAL_NODES {
-        controllers::nodes::add_node(&mut cluster, name, &Labels::new());
+        nodes::add_node(&mut cluster, name, &Labels::new());
     }
     cluster
 }
 
 impl SimCluster {
     pub fn advance(&mut self, time: Duration) {
-        controllers::ticks::advance(self, u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+        ticks::advance(self, millis(time));
     }
 
     /// Advances virtual time until something changes, by at most `timeout`.
     pub fn advance_until_change(&mut self, timeout: Duration) {
-        let timeout = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-        controllers::ticks::advance_until_change(self, timeout);
+        ticks::advance_until_change(self, millis(timeout));
     }
 
     /// Applies a JSON merge patch as a tool other than tsinfra. `manager` takes ownership of the changed fields, as with any
@@ -308,18 +315,18 @@ impl SimCluster {
         key: &ObjectKey,
         patch: &Value,
     ) -> Result<(), WriteError> {
-        api_server::requests::edit(self, key, manager, patch).map_err(WriteError::from)
+        requests::edit(self, key, manager, patch).map_err(WriteError::from)
     }
 
     /// Deletes a StatefulSet as a tool other than tsinfra, orphaning its pods. Does nothing if the StatefulSet is missing.
     pub fn orphan(&mut self, set: &ObjectKey) {
-        api_server::requests::begin_orphan_deletion(self, set);
+        requests::begin_orphan_deletion(self, set);
     }
 
     /// Deletes an object as a tool other than tsinfra. Does nothing if the object is missing.
     pub fn delete(&mut self, key: &ObjectKey) {
         if self.get(key).is_some() {
-            api_server::requests::begin_deletion(self, key);
+            requests::begin_deletion(self, key);
         }
     }
 }
@@ -356,25 +363,15 @@ impl World for Sandbox {
         databases::drain_blocker(&self.cluster.borrow(), scope, id)
     }
 
-    async fn preview(&self, draft: &DryRunRequest) -> Result<DryRunResult, ReadError> {
-        let mut trial = self.cluster.borrow().clone();
-        let outcome = match &draft.uid {
-            None => api_server::requests::create(
-                &mut trial,
-                &draft.object,
-                &draft.manifest,
-                FIELD_MANAGER,
-            ),
-            Some(uid) => api_server::requests::apply(
-                &mut trial,
-                &draft.object,
-                uid,
-                &draft.manifest,
-                draft.force,
-            ),
+    async fn preview(&self, request: &DryRunRequest) -> Result<DryRunResult, ReadError> {
+        let DryRunRequest { object, manifest, uid, force } = request;
+        let mut copy = self.snapshot();
+        let outcome = match uid {
+            None => requests::create(&mut copy, object, manifest, FIELD_MANAGER),
+            Some(uid) => requests::apply(&mut copy, object, uid, manifest, *force),
         };
         let preview = match outcome {
-            Ok(()) => Preview::Stored(trial.get(&draft.object).cloned().unwrap_or_default()),
+            Ok(()) => Preview::Stored(copy.get(object).cloned().unwrap_or_default()),
             Err(error) => error.into(),
         };
         Ok(preview.into())
@@ -383,12 +380,12 @@ impl World for Sandbox {
     async fn perform(&self, action: &Action) -> Result<Option<StepOutput>, WriteError> {
         self.transact(|cluster| match action {
             Action::Create { object, manifest } => {
-                api_server::requests::create(cluster, object, manifest, FIELD_MANAGER)?;
+                requests::create(cluster, object, manifest, FIELD_MANAGER)?;
                 certificates::issue(cluster, object);
                 Ok(())
             }
             Action::Update { object, uid, digest, manifest, force } => {
-                api_server::requests::update(
+                requests::update(
                     cluster,
                     &PlannedUpdate { object, uid, digest, manifest },
                     *force,
@@ -397,74 +394,54 @@ impl World for Sandbox {
                 Ok(())
             }
             Action::Delete { object, uid, .. } => {
-                api_server::requests::delete(cluster, object, uid)
+                requests::delete(cluster, object, |live| check_uid(object, live, uid))
             }
             Action::Hold { volume: key, uid, claim, labels } => {
-                api_server::requests::patch_with(cluster, key, |live| {
-                    volume::hold_patch(key, live, uid, claim, labels)
-                })
+                patch_with(cluster, key, |live| volume::hold_patch(key, live, uid, claim, labels))
             }
             Action::SetReclaim { volume: key, uid, claim, policy } => {
-                api_server::requests::patch_with(cluster, key, |live| {
+                patch_with(cluster, key, |live| {
                     volume::reclaim_patch(key, live, (uid, claim), policy)
                 })
             }
             Action::Reserve { volume: key, uid, claim } => {
-                api_server::requests::patch_with(cluster, key, |live| {
-                    volume::reserve_patch(key, live, uid, claim)
-                })
+                patch_with(cluster, key, |live| volume::reserve_patch(key, live, uid, claim))
             }
             Action::Purge { volume: key, uid, claim } if cluster.get(key).is_some() => {
-                api_server::requests::patch_with(cluster, key, |live| {
-                    volume::purge_patch(key, live, uid, claim)
-                })
+                patch_with(cluster, key, |live| volume::purge_patch(key, live, uid, claim))
             }
             Action::Purge { .. } => Ok(()),
             Action::Relabel { object, uid, labels } => {
-                api_server::requests::patch_with(cluster, object, |live| {
-                    labels::relabel_patch(object, live, uid, labels)
-                })
+                patch_with(cluster, object, |live| labels::relabel_patch(object, live, uid, labels))
             }
-            Action::TakeOver { object, uid, patch } => {
-                api_server::requests::patch_with(cluster, object, |live| {
-                    takeover::takeover_patch(object, live, uid, patch)
-                })
-            }
+            Action::TakeOver { object, uid, patch } => patch_with(cluster, object, |live| {
+                takeover::takeover_patch(object, live, uid, patch)
+            }),
             Action::Execute { member, database, statement } => {
                 databases::execute(cluster, database, member, statement)
             }
             Action::ResumeJob { job: key, labels } => {
-                api_server::requests::patch_with(cluster, key, |live| {
-                    job::resume_patch(key, live, labels)
-                })
+                patch_with(cluster, key, |live| job::resume_patch(key, live, labels))
             }
             Action::DeleteCompletedJob { job, labels } => {
-                api_server::requests::delete_job(cluster, job, labels)
+                requests::delete(cluster, job, |live| job::completed_uid(job, live, labels))
             }
-            Action::Expand { claim, uid, volume, to, .. } => {
-                api_server::requests::patch_with(cluster, claim, |live| {
-                    expansion::expand_patch(claim, live, uid, volume, to)
-                })
-            }
+            Action::Expand { claim, uid, volume, to, .. } => patch_with(cluster, claim, |live| {
+                expansion::expand_patch(claim, live, uid, volume, to)
+            }),
             Action::Scale { object: key, uid, from, to } => {
-                api_server::requests::patch_with(cluster, key, |live| {
-                    scale::scale_patch(key, live, uid, (*from, *to))
-                })
+                patch_with(cluster, key, |live| scale::scale_patch(key, live, uid, (*from, *to)))
             }
             Action::Identify { stack, database, cluster_id: known, claims, .. } => {
-                databases::identify(cluster, stack, (database, known), claims)
+                databases::identify(cluster, stack, database, known, claims)
             }
-            Action::ForceDeletePod { pod, uid } => {
-                controllers::nodes::force_delete_pod(cluster, pod, uid)
-            }
-            Action::Restart { pod, uid, .. } => {
-                controllers::nodes::restart_in_place(cluster, pod, uid)
-            }
-            Action::DeleteEmptySet { object, uid } => {
-                api_server::requests::delete_empty_stateful_set(cluster, object, uid)
-            }
+            Action::ForceDeletePod { pod, uid } => nodes::force_delete_pod(cluster, pod, uid),
+            Action::Restart { pod, uid, .. } => nodes::restart_in_place(cluster, pod, uid),
+            Action::DeleteEmptySet { object, uid } => requests::delete(cluster, object, |live| {
+                scale::check_scaled_to_zero(object, live, uid)
+            }),
             Action::Orphan { object, uid, generation } => {
-                api_server::requests::orphan(cluster, object, uid, *generation)
+                requests::orphan(cluster, object, uid, *generation)
             }
             Action::Backup(_) | Action::Await => Ok(()),
         })?;
@@ -474,17 +451,17 @@ impl World for Sandbox {
 
     async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
         self.transfer(self, request).await;
-        self.serve(request)
+        self.serve(request).map_err(|error| error.to_string())
     }
 
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), WriteError> {
         let key = Inventory::key(&inventory.namespace, &inventory.stack);
         let manifest = inventory.to_config_map();
         self.transact(|cluster| {
-            let uid = cluster.get(&key).map(|state| cluster::uid(state).to_owned());
+            let uid = cluster.get(&key).map(|state| values::uid(state).to_owned());
             match uid {
-                None => api_server::requests::create(cluster, &key, &manifest, FIELD_MANAGER),
-                Some(uid) => api_server::requests::apply(cluster, &key, &uid, &manifest, true),
+                None => requests::create(cluster, &key, &manifest, FIELD_MANAGER),
+                Some(uid) => requests::apply(cluster, &key, &uid, &manifest, true),
             }
         })
     }
@@ -503,9 +480,7 @@ impl World for Sandbox {
         manifest: &Value,
         version: Option<&ObjectVersion>,
     ) -> Result<ObjectVersion, WriteError> {
-        self.transact(|cluster| {
-            api_server::requests::compare_and_swap(cluster, object, manifest, version)
-        })?;
+        self.transact(|cluster| requests::compare_and_swap(cluster, object, manifest, version))?;
         let cluster = self.cluster.borrow();
         Ok(cluster.get(object).map(ObjectVersion::from_object).unwrap_or_default())
     }

@@ -38,6 +38,14 @@ pub struct Trial<'a> {
     pub is_large: bool,
 }
 
+impl<'a> Trial<'a> {
+    /// Creates a trial without faults.
+    pub(super) fn new(stack: &'a Stack, purpose: PlanPurpose, consents: &'a [String]) -> Self {
+        let faults = BTreeMap::new();
+        Self { stack, previous: None, purpose, consents, faults, recording: None, is_large: false }
+    }
+}
+
 /// Executes plans. Tests implement deliberately broken executors to check the safety monitor.
 #[allow(async_fn_in_trait, reason = "one thread drives a trial; its futures need not be Send")]
 pub trait Executor {
@@ -92,35 +100,47 @@ pub(super) fn may_delete(trial: &Trial<'_>, consents: &[String]) -> bool {
     }
 }
 
-/// A plan and the outcome of applying it. The outcome is `None` if the plan was refused or empty.
-pub(super) type ActorResult = Result<(Arc<Plan>, Option<ApplyOutcome>), PlanError>;
+/// A plan and the outcome of applying it.
+pub(super) struct ActorRun {
+    pub(super) plan: Arc<Plan>,
+    /// `None` if the plan was refused or empty.
+    pub(super) outcome: Option<ApplyOutcome>,
+}
+
+impl ActorRun {
+    /// Returns why the apply did not complete, or `None` if it completed or never started.
+    pub(super) fn failure(&self) -> Option<String> {
+        let outcome = self.outcome.as_ref().filter(|outcome| !outcome.is_complete(&self.plan))?;
+        Some(outcome.reasons(&self.plan).join("; "))
+    }
+}
+
+pub(super) type ActorResult = Result<ActorRun, PlanError>;
 
 pub(super) async fn plan_and_apply(
     world: &FaultyWorld<'_>,
     trial: &Trial<'_>,
-    holder: &str,
     consents: &[String],
     executor: &impl Executor,
 ) -> ActorResult {
     let Trial { stack, purpose, .. } = *trial;
     let request = PlanRequest { stack, digest: "of-a-trial", purpose, consents };
     let plan = Arc::new(survey::plan(world, &request).await?);
-    Ok(execute_plan(world, plan, holder, executor).await)
+    Ok(execute_plan(world, plan, executor).await)
 }
 
 /// Executes a plan, unless it is refused or empty.
 pub(super) async fn execute_plan(
     world: &FaultyWorld<'_>,
     plan: Arc<Plan>,
-    holder: &str,
     executor: &impl Executor,
-) -> (Arc<Plan>, Option<ApplyOutcome>) {
+) -> ActorRun {
     let plan = executor.rewrite(plan);
     if !plan.refusals.is_empty() || !plan.has_work() {
-        return (plan, None);
+        return ActorRun { plan, outcome: None };
     }
     let lock_request = LockRequest {
-        holder: holder.to_owned(),
+        holder: world.holder.clone(),
         purpose: "apply".to_owned(),
         timeout: 4 * (LEASE_DURATION + REQUEST_TIMEOUT),
     };
@@ -129,5 +149,5 @@ pub(super) async fn execute_plan(
     if outcome.is_complete(&plan) {
         world.check_lock_released();
     }
-    (plan, Some(outcome))
+    ActorRun { plan, outcome: Some(outcome) }
 }

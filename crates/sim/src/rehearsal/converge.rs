@@ -5,24 +5,33 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use tsinfra_execution::apply::{ApplyOutcome, StepOutcome};
+use tsinfra_execution::apply::StepOutcome;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::{Plan, PlanPurpose, Refusal};
 use tsinfra_model::stack::Stack;
-use tsinfra_planning::survey::{
-    PlanRequest, {self},
-};
+use tsinfra_planning::survey;
+use tsinfra_planning::survey::PlanRequest;
 
 use super::actor::{
-    ActorResult, DELIVERY_PAUSE, Executor, Trial, execute_plan, may_delete, plan_and_apply,
+    ActorResult, ActorRun, DELIVERY_PAUSE, Executor, Trial, execute_plan, may_delete,
+    plan_and_apply,
 };
 use super::faults::fault::Fault;
 use super::faults::faulty::FaultyWorld;
 use super::fix::Fix;
 use super::trial_context::TrialContext;
-use super::trial_report::RERUNS_MAX;
+
+/// The most reruns that a trial may need to converge.
+const RERUNS_MAX: usize = 3;
 
 const MAX_FIXES: usize = 8;
+
+/// The trial in which a user follows fixes, and the executor for the commands that they run.
+struct SimulatedUser<'a, E> {
+    scene: &'a TrialContext,
+    trial: &'a Trial<'a>,
+    executor: &'a E,
+}
 
 /// Plans and applies until the plan is empty. Returns the number of runs that had work, excluding refused runs.
 pub(super) async fn converge(
@@ -36,16 +45,14 @@ pub(super) async fn converge(
         let name = format!("carla-{}", reruns + scene.fixes.get());
         let trial = &Trial { stack: &stack, ..trial.clone() };
         let world = FaultyWorld::new(scene, &name, may_delete(trial, &consents), BTreeMap::new());
-        let end =
-            world.run_until_killed(plan_and_apply(&world, trial, &name, &consents, executor)).await;
-        if matches!(&end, Some(Ok((plan, None))) if plan.refusals.is_empty()) {
+        let end = world.run_until_killed(plan_and_apply(&world, trial, &consents, executor)).await;
+        if matches!(&end, Some(Ok(ActorRun { plan, outcome: None })) if plan.refusals.is_empty()) {
             return reruns;
         }
         last = describe_end(end.as_ref());
-        let fix =
-            end.and_then(Result::ok).and_then(|(plan, end)| find_fix(scene, trial, &plan, end));
+        let fix = end.and_then(Result::ok).and_then(|run| find_fix(scene, trial, &run));
         reruns += usize::from(fix.is_none() || scene.fixes.get() >= MAX_FIXES);
-        match follow_fixes(scene, trial, fix, &mut consents, executor).await {
+        match follow_fixes(&SimulatedUser { scene, trial, executor }, fix, &mut consents).await {
             ControlFlow::Continue(edited) => stack = edited.map_or(stack, Cow::Owned),
             ControlFlow::Break(()) => return reruns,
         }
@@ -58,11 +65,10 @@ pub(super) async fn converge(
 /// Why a run did not converge. `end` is `None` if the run was killed.
 fn describe_end(end: Option<&ActorResult>) -> String {
     match end {
-        Some(Ok((plan, None))) => describe_refusals(plan),
-        Some(Ok((plan, Some(outcome)))) if outcome.is_complete(plan) => {
-            "every run finds more changes to apply".to_owned()
+        Some(Ok(ActorRun { plan, outcome: None })) => describe_refusals(plan),
+        Some(Ok(run)) => {
+            run.failure().unwrap_or_else(|| "every run finds more changes to apply".to_owned())
         }
-        Some(Ok((plan, Some(outcome)))) => outcome.reasons(plan).join("; "),
         Some(Err(why)) => why.to_string(),
         None => "the run does not terminate".to_owned(),
     }
@@ -71,12 +77,11 @@ fn describe_end(end: Option<&ActorResult>) -> String {
 /// Follows the fix that a refusal suggests. If the fix runs an apply that suggests another fix, follows the next fix. Returns the stack
 /// if a fix edited it, or `Break` if the user can do nothing.
 async fn follow_fixes(
-    scene: &TrialContext,
-    trial: &Trial<'_>,
+    user: &SimulatedUser<'_, impl Executor>,
     mut fix: Option<Fix>,
     consents: &mut Vec<String>,
-    executor: &impl Executor,
 ) -> ControlFlow<(), Option<Stack>> {
+    let SimulatedUser { scene, trial, .. } = *user;
     let (all, mut edited) = (&Selection::default(), None);
     while let Some(next) = fix.take().filter(|_| scene.fixes.get() < MAX_FIXES) {
         scene.fixes.set(scene.fixes.get() + 1);
@@ -100,20 +105,18 @@ async fn follow_fixes(
                 kept.retain(|consent| {
                     !(consent.starts_with("Pod/") && trial.consents.contains(consent))
                 });
-                fix = apply(scene, trial, (&first, all), &kept, executor).await
+                fix = apply(user, &first, all, &kept).await
             }
-            Fix::ReplaceFirst(first) => {
-                fix = apply(scene, trial, (&first, all), consents, executor).await
-            }
+            Fix::ReplaceFirst(first) => fix = apply(user, &first, all, consents).await,
             Fix::Target(address) => {
                 let selection = &Selection { targets: vec![address], ..Selection::default() };
-                fix = apply(scene, trial, (trial.stack, selection), &[], executor).await;
+                fix = apply(user, trial.stack, selection, &[]).await;
             }
             Fix::Repair => {
                 if let Ok(repairing) =
                     survey::requested::repair(&scene.sandbox, trial.stack, None).await
                 {
-                    fix = apply(scene, trial, (&repairing, all), &[], executor).await;
+                    fix = apply(user, &repairing, all, &[]).await;
                 }
             }
         }
@@ -121,14 +124,10 @@ async fn follow_fixes(
     ControlFlow::Continue(edited)
 }
 
-/// Returns the fix that a run suggests. `end` is `None` if the plan was not applied.
-fn find_fix(
-    scene: &TrialContext,
-    trial: &Trial<'_>,
-    plan: &Plan,
-    end: Option<ApplyOutcome>,
-) -> Option<Fix> {
-    match end {
+/// Returns the fix that a run suggests.
+fn find_fix(scene: &TrialContext, trial: &Trial<'_>, run: &ActorRun) -> Option<Fix> {
+    let ActorRun { plan, outcome } = run;
+    match outcome {
         None if plan.refusals.is_empty() => None,
         None => fix_for_refusals(scene, trial, plan),
         Some(end)
@@ -164,25 +163,25 @@ fn was_scaled_in(trial: &Trial<'_>) -> bool {
 
 /// Runs an apply as part of a refusal's fix, without any consent to delete data. Returns the next fix.
 async fn apply(
-    scene: &TrialContext,
-    trial: &Trial<'_>,
-    (stack, selection): (&Stack, &Selection),
+    user: &SimulatedUser<'_, impl Executor>,
+    stack: &Stack,
+    selection: &Selection,
     consents: &[String],
-    executor: &impl Executor,
 ) -> Option<Fix> {
+    let SimulatedUser { scene, trial, executor } = *user;
     let name = format!("fix-{}", scene.fixes.get());
     let world = FaultyWorld::new(scene, &name, false, BTreeMap::new());
     let request =
         PlanRequest { stack, digest: "of-a-trial", purpose: PlanPurpose::Apply, consents };
     let run = async {
         let plan = Arc::new(survey::plan_selection(&world, &request, selection).await.ok()?);
-        Some(execute_plan(&world, plan, &name, executor).await)
+        Some(execute_plan(&world, plan, executor).await)
     };
-    let (plan, end) = world.run_until_killed(run).await.flatten()?;
-    if let Some(end) = end.as_ref().filter(|end| !end.is_complete(&plan)) {
-        scene.log(&format!("{name}: {}", end.reasons(&plan).join("; ")));
+    let run = world.run_until_killed(run).await.flatten()?;
+    if let Some(failure) = run.failure() {
+        scene.log(&format!("{name}: {failure}"));
     }
-    find_fix(scene, trial, &plan, end)
+    find_fix(scene, trial, &run)
 }
 
 fn describe_refusals(plan: &Plan) -> String {

@@ -47,12 +47,12 @@ pub(super) enum Fix {
 }
 
 impl Fix {
-    /// Parses the suggested fix from a refusal's help text. `earlier` is the previously applied stack.
+    /// Parses the suggested fix from a refusal's help text. `previous` is the previously applied stack.
     pub(super) fn from_refusal(
         refusal: &Refusal,
         world: &SimCluster,
         stack: &Stack,
-        earlier: Option<&Stack>,
+        previous: Option<&Stack>,
     ) -> Option<Self> {
         let Refusal { address, rule, help, .. } = refusal;
         let after = |start: &str| help.split_once(start).map(|(_, rest)| rest);
@@ -72,12 +72,12 @@ impl Fix {
             });
         }
         if help.contains("] back into the stack") {
-            let Some(earlier) = earlier else { return Some(Self::Unavailable) };
+            let Some(previous) = previous else { return Some(Self::Unavailable) };
             let ResourceAddress::Pool(cluster, pool) = word("put [")?.parse().ok()? else {
                 return None;
             };
             let (declared, mut stack) =
-                (earlier.clusters.get(&cluster)?.pools.get(&pool)?, stack.clone());
+                (previous.clusters.get(&cluster)?.pools.get(&pool)?, stack.clone());
             stack.clusters.get_mut(&cluster)?.pools.insert(pool, declared.clone());
             return Some(Self::ApplyFirst(stack));
         }
@@ -155,7 +155,7 @@ fn with_volumes(world: &SimCluster, stack: &Stack, tier: &str) -> Option<Stack> 
         return None;
     };
     let (number, mut nodes) = (volumes.len(), BTreeSet::new());
-    let exists = |node: &String| world.get(&ObjectKey::cluster_scoped(Kind::Node, node)).is_some();
+    let exists = |node: &String| world.node(node).is_some();
     let first_of_node =
         volumes.iter().filter(|volume| exists(&volume.node) && nodes.insert(&volume.node));
     let more: Vec<LocalVolume> = first_of_node
@@ -175,9 +175,8 @@ impl TrialContext {
     /// Resets a PVC's force-removal label to `true`, so that the next run sends the member's removal again.
     pub(super) fn relabel(&self, claim: &ObjectKey) {
         let patch = json!({ "metadata": { "labels": { LABEL_FORCE_REMOVED: "true" } } });
-        drop(
-            self.sandbox.modify_cluster(|cluster| cluster.edit_as("kubectl-label", claim, &patch)),
-        );
+        let _ =
+            self.sandbox.modify_cluster(|cluster| cluster.edit_as("kubectl-label", claim, &patch));
     }
 
     /// Restores the databases as they were before their volumes were lost, and restarts their members.

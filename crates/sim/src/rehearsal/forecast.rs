@@ -17,15 +17,13 @@ use tsinfra_model::world::{ReadError, World};
 use tsinfra_planning::survey;
 
 use super::faults::fault::Fault;
+use super::faults::write_request::describe_action;
 use super::matrix::TrialOperation;
+use super::monitors::rules::{QuorumGroup, ReadyMembers};
 use super::object_changes::ObjectChanges;
-use super::sample::{
-    TrialCoverage, {self},
-};
-use super::soak::{
-    SoakSummary, TrialCase, TrialFailure, {self},
-};
-use super::stopped;
+use super::sample::TrialCoverage;
+use super::soak::{SoakSummary, TrialCase, TrialFailure};
+use super::{sample, soak, stopped};
 use crate::sandbox::{Prerequisites, Sandbox, SimCluster};
 
 #[derive(Clone, Debug)]
@@ -78,8 +76,15 @@ pub struct QuorumMargin {
     pub domain: String,
     pub ready: usize,
     pub total: usize,
-    /// For each kind of replicated data: its name, the running replicas in the worst case, and the total replicas.
-    pub replicas: Vec<(String, usize, usize)>,
+    pub replicas: Vec<ReplicaMargin>,
+}
+
+/// The lowest number of running replicas of one kind of replicated data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicaMargin {
+    pub name: String,
+    pub running: usize,
+    pub total: usize,
 }
 
 /// The result of killing a run after one action.
@@ -95,6 +100,14 @@ pub struct CrashResult {
     /// The number of fault-free runs needed to finish.
     pub reruns: usize,
     pub violations: Vec<String>,
+}
+
+/// An action of the fault-free run, after which a trial kills tsinfra.
+struct CrashPoint<'a> {
+    effect: usize,
+    action: &'a str,
+    step: Option<StepId>,
+    started: StartedWork,
 }
 
 /// The database operations that a run has started.
@@ -135,9 +148,9 @@ pub async fn observe(world: &dyn World, stack: &Stack) -> Result<Observed, ReadE
         }
     };
     let mut survey = survey::observe(world, stack, widen_scope).await?;
-    let holdings = survey::replica_map_queries(&survey);
-    if !holdings.is_empty() {
-        let scope = ReadScope { replica_maps: holdings, ..ReadScope::default() };
+    let replica_maps = survey::replica_map_queries(&survey);
+    if !replica_maps.is_empty() {
+        let scope = ReadScope { replica_maps, ..ReadScope::default() };
         survey.observed.replica_maps = world.observe(&scope).await?.replica_maps;
     }
     Ok(survey.observed)
@@ -162,11 +175,11 @@ pub async fn rehearse_with_progress(
     if request.plan.restores().next().is_some() {
         return Err(SimulationMismatch("the copy has no backup to restore".to_owned()));
     }
-    let made = request.stack.with_original_names(&request.plan.names);
+    let original = request.stack.with_original_names(&request.plan.names);
     let copy = Sandbox::from_snapshot(SimCluster::from_observed_with(
         observed,
         &request.plan.databases,
-        stopped::rebuild_databases(observed, &made).await,
+        stopped::rebuild_databases(observed, &original).await,
     ));
     // An observation does not include the PVC of a repository.
     if request.plan.backup_actions().next().is_some() {
@@ -176,14 +189,14 @@ pub async fn rehearse_with_progress(
     let base = copy.snapshot();
     let name = "rehearsal".to_owned();
     let (stack, consents) = (request.stack.clone(), request.consents.to_vec());
-    let extent = if request.is_exhaustive {
+    let coverage = if request.is_exhaustive {
         TrialCoverage::Exhaustive
     } else {
         TrialCoverage::for_plan(&stack, request.plan)
     };
-    let is_sample = extent != TrialCoverage::Exhaustive;
+    let is_sample = coverage != TrialCoverage::Exhaustive;
     let operation =
-        TrialOperation::with_extent(name, base, stack, request.purpose, consents, extent).await;
+        TrialOperation::with_coverage(name, base, stack, request.purpose, consents, coverage).await;
     let baseline = &operation.baseline;
     let steps = steps_of(request.plan, &baseline.actions);
     if let Some(other) = find_mismatch(request.plan, &baseline.actions) {
@@ -191,44 +204,39 @@ pub async fn rehearse_with_progress(
     }
     let operations = std::slice::from_ref(&operation);
     let kinds = Fault::for_cluster(&operation.base);
-    let places: Vec<TrialCase> = match (request.is_quick, is_sample) {
+    let cases: Vec<TrialCase> = match (request.is_quick, is_sample) {
         (true, _) => Vec::new(),
         (false, true) => sample::sample_faults(&kinds, baseline.effects),
         (false, false) => soak::exhaustive_cases(operations),
     };
-    let steps = steps.into_iter().scan(StartedWork::default(), |started, id| {
-        *started = id.as_ref().map_or(*started, |id| started.with(&request.plan.steps[id]));
-        Some((id, *started))
-    });
-    let mut actions: Vec<_> = steps.zip(&baseline.actions).collect();
+    let mut started = StartedWork::default();
+    let mut crash_points = Vec::new();
+    for (step, (effect, action)) in steps.into_iter().zip(&baseline.actions) {
+        started = step.as_ref().map_or(started, |id| started.with(&request.plan.steps[id]));
+        crash_points.push(CrashPoint { effect: *effect, action, step, started });
+    }
     if is_sample {
         let chosen = sample::sample_crashes(&baseline.actions, sample::member_count(request.stack));
-        actions.retain(|(_, (effect, _))| chosen.contains(effect));
+        crash_points.retain(|point| chosen.contains(&point.effect));
     }
-    let (finished, all) = (AtomicUsize::new(0), actions.len() + places.len());
+    let (finished, all) = (AtomicUsize::new(0), crash_points.len() + cases.len());
     let next = || on_progress(finished.fetch_add(1, Ordering::Relaxed) + 1, all);
-    let crash = async |((step, started), (effect, after)): &(
-        (Option<StepId>, StartedWork),
-        &(usize, String),
-    )| {
-        let report =
-            operation.run_with_faults(BTreeMap::from([(*effect, Fault::CrashAfter)])).await;
+    let crashes = soak::map_parallel(&crash_points, async |point: &CrashPoint<'_>| {
+        let report = operation.run_with_faults([(point.effect, Fault::CrashAfter)].into()).await;
         next();
-        let (step, after) = (step.clone(), after.clone());
-        let changes = report.crash_changes.unwrap_or_default();
         CrashResult {
-            step,
-            after,
-            changes,
-            started: *started,
+            step: point.step.clone(),
+            after: point.action.to_owned(),
+            changes: report.crash_changes.unwrap_or_default(),
+            started: point.started,
             reruns: report.reruns,
             violations: report.violations,
         }
-    };
-    let crashes = soak::map_parallel(&actions, crash);
-    let margins = baseline.min_ready.iter().map(|(place, counts)| margin(&made, place, *counts));
+    });
+    let margins =
+        baseline.min_ready.iter().map(|(group, members)| margin(&original, group, *members));
     let timeouts = request.plan.steps.values().map(|step| step.timeout_seconds).sum();
-    let (tally, failures) = soak::run_all_with_progress(operations, &places, &next);
+    let (tally, failures) = soak::run_all_with_progress(operations, &cases, &next);
     Ok(RehearsalResult {
         duration: baseline.duration,
         total_timeout: Duration::from_secs(timeouts),
@@ -237,7 +245,7 @@ pub async fn rehearse_with_progress(
         crashes,
         tally,
         fault_kinds: kinds.len(),
-        is_sample: is_sample && (!request.is_quick || actions.len() < baseline.actions.len()),
+        is_sample: is_sample && (!request.is_quick || crash_points.len() < baseline.actions.len()),
         failures,
     })
 }
@@ -245,8 +253,7 @@ pub async fn rehearse_with_progress(
 /// Maps each action to its plan step. Identical actions are matched in plan order.
 fn steps_of(plan: &Plan, actions: &[(usize, String)]) -> Vec<Option<StepId>> {
     let order = plan.order().unwrap_or_default().into_iter();
-    let named =
-        order.map(|id| (id, super::faults::write_request::describe_action(&plan.steps[id].action)));
+    let named = order.map(|id| (id, describe_action(&plan.steps[id].action)));
     let mut left: BTreeMap<String, Vec<(&StepId, String)>> = BTreeMap::new();
     for (id, planned) in named {
         left.entry(action_key(&planned).to_owned()).or_default().push((id, planned));
@@ -261,13 +268,14 @@ fn steps_of(plan: &Plan, actions: &[(usize, String)]) -> Vec<Option<StepId>> {
 
 /// Describes an action that is in the plan but not in the simulated run, or the reverse.
 fn find_mismatch(plan: &Plan, actions: &[(usize, String)]) -> Option<String> {
-    let lock = |action: &&str| !action.contains(" Lease/");
-    let done: Vec<&str> = actions.iter().map(|(_, action)| action.as_str()).filter(lock).collect();
+    let is_not_lock = |action: &&str| !action.contains(" Lease/");
+    let done: Vec<&str> =
+        actions.iter().map(|(_, action)| action.as_str()).filter(is_not_lock).collect();
     let planned: Vec<String> = plan
         .steps
         .values()
         .filter(|step| step.action.object().is_some())
-        .map(|step| super::faults::write_request::describe_action(&step.action))
+        .map(|step| describe_action(&step.action))
         .collect();
     let (all_done, all_planned): (BTreeSet<&str>, BTreeSet<&str>) =
         (done.iter().copied().collect(), planned.iter().map(String::as_str).collect());
@@ -295,14 +303,13 @@ fn is_same(planned: &str, done: &str) -> bool {
     rest.is_some_and(|rest| is_same(after, rest.trim_start_matches(|c: char| c.is_ascii_digit())))
 }
 
-fn margin(stack: &Stack, place: &(String, String), (ready, total): (usize, usize)) -> QuorumMargin {
-    let (cluster, domain) = place.clone();
-    let down = total.saturating_sub(ready);
+fn margin(stack: &Stack, group: &QuorumGroup, members: ReadyMembers) -> QuorumMargin {
+    let (QuorumGroup { cluster, domain }, ReadyMembers { ready, total }) = (group.clone(), members);
     let declared = stack.clusters.get(&cluster).filter(|_| domain == "storing");
     let replicas = declared.map_or_else(Vec::new, |declared| {
-        let count = |(what, replicas): (String, u32)| {
-            let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
-            (what, replicas.saturating_sub(down), replicas)
+        let count = |(name, replicas): (String, u32)| {
+            let total = usize::try_from(replicas).unwrap_or(usize::MAX);
+            ReplicaMargin { name, running: total.saturating_sub(members.down()), total }
         };
         let databases = declared.databases.iter();
         let databases =

@@ -13,12 +13,14 @@ use tsinfra_model::stack::{
     LocalVolume, Pool, PrepareMode, Reclaim, ResourceMove, Stack, Storage, Tier, TierKind,
 };
 
+use super::converge::converge;
 use super::faults::fault::Fault;
 use super::recording::Recording;
 use super::sample::TrialCoverage;
 use super::trial::{
     Executor, RealExecutor, Trial, TrialReport, {self},
 };
+use super::trial_context::TrialContext;
 use crate::sandbox::{Load, Prerequisites, Sandbox, SimCluster};
 
 #[derive(Clone, Debug)]
@@ -28,7 +30,7 @@ pub struct TrialOperation {
     pub base: SimCluster,
     pub stack: Stack,
     /// The previously applied stack, if known.
-    pub earlier: Option<Stack>,
+    pub previous: Option<Stack>,
     pub purpose: PlanPurpose,
     pub consents: Vec<String>,
     /// The fault-free run, or `None` if it has too many steps to record.
@@ -50,50 +52,39 @@ pub async fn operations_in(name: &str, stack: &Stack, empty: SimCluster) -> Vec<
     let consents: Vec<String> =
         stack.clusters.keys().map(|cluster| format!("cluster.{cluster}")).collect();
     let created = with_data(after_apply(&empty, stack).await);
-    let wider = changed(stack, scale_out);
-    let grown = with_data(after_apply(&empty, &wider).await);
-    let narrower = changed(&wider, scale_in);
-    let lighter = changed(stack, change_resources);
-    let newer = changed(stack, upgrade);
-    let renamed = changed(stack, rename);
-    let larger = changed(stack, expand_volumes);
-    let exchanged = changed(stack, replace_pool);
-    let migrating = changed(&wider, migrate);
-    let incompatible = changed(stack, upgrade_at_once);
-    let retaining = changed(stack, retain);
-    let apply = PlanPurpose::Apply;
+    let larger = changed(stack, scale_out);
+    let scaled_out = with_data(after_apply(&empty, &larger).await);
+    let (apply, edited) = (PlanPurpose::Apply, |change: fn(&mut Stack)| changed(stack, change));
     let all = [
-        ("create", &empty, stack, apply),
-        ("nothing to do", &created, stack, apply),
-        ("scale out", &created, &wider, apply),
-        ("scale in", &grown, &narrower, apply),
-        ("restart", &created, &lighter, apply),
-        ("upgrade", &created, &newer, apply),
-        ("rename", &created, &renamed, apply),
-        ("grow", &created, &larger, apply),
-        ("exchange", &created, &exchanged, apply),
-        ("scale out with migration", &created, &migrating, apply),
-        ("upgrade all at once", &created, &incompatible, apply),
-        ("retain", &created, &retaining, apply),
-        ("destroy", &created, stack, PlanPurpose::Destroy),
+        ("create", &empty, stack.clone(), apply),
+        ("nothing to do", &created, stack.clone(), apply),
+        ("scale out", &created, larger.clone(), apply),
+        ("scale in", &scaled_out, changed(&larger, scale_in), apply),
+        ("restart", &created, edited(change_resources), apply),
+        ("upgrade", &created, edited(upgrade), apply),
+        ("rename", &created, edited(rename), apply),
+        ("grow", &created, edited(expand_volumes), apply),
+        ("exchange", &created, edited(replace_pool), apply),
+        ("scale out with migration", &created, changed(&larger, migrate), apply),
+        ("upgrade all at once", &created, edited(upgrade_at_once), apply),
+        ("retain", &created, edited(retain), apply),
+        ("destroy", &created, stack.clone(), PlanPurpose::Destroy),
     ];
     let mut operations = Vec::new();
-    // Local volumes cannot be expanded, and there are too few of them for two pools.
-    let is_applicable =
-        |(label, _, changed, _): &(&str, &SimCluster, &Stack, PlanPurpose)| match *label {
-            "grow" | "exchange" | "upgrade all at once" | "retain" => *changed != stack,
-            "scale out with migration" => **changed != wider,
-            _ => true,
-        };
-    for (label, base, changed, purpose) in all.into_iter().filter(is_applicable) {
+    for (label, base, changed, purpose) in all {
+        // Local volumes cannot be expanded, and there are too few of them for two pools.
+        match label {
+            "grow" | "exchange" | "upgrade all at once" | "retain" if changed == *stack => continue,
+            "scale out with migration" if changed == larger => continue,
+            _ => {}
+        }
         let needs_consent = purpose == PlanPurpose::Destroy || label == "upgrade all at once";
         let consents = if needs_consent { consents.clone() } else { Vec::new() };
         let name = format!("{name}: {label}");
-        let operation =
-            TrialOperation::new(name, base.clone(), changed.clone(), purpose, consents).await;
-        operations.push(TrialOperation { earlier: Some(stack.clone()), ..operation });
+        let operation = TrialOperation::new(name, base.clone(), changed, purpose, consents).await;
+        operations.push(TrialOperation { previous: Some(stack.clone()), ..operation });
     }
-    if let Some((base, stack, pod)) = with_lost_member(&grown, &wider) {
+    if let Some((base, stack, pod)) = with_lost_member(&scaled_out, &larger) {
         let (name, consents) = (format!("{name}: replace"), vec![pod.to_string()]);
         operations.push(TrialOperation::new(name, base, stack, apply, consents).await);
     }
@@ -134,13 +125,10 @@ pub fn with_lost_member(
         let path = format!("{}-spare", template.path);
         volumes.push(LocalVolume { node, path, ..template });
     }
-    let node = ObjectKey::cluster_scoped(Kind::Node, lost);
-    let sandbox = Sandbox::from_snapshot(base.clone());
-    sandbox.modify_cluster(|cluster| {
-        cluster.delete(&node);
-        cluster.advance(ONE_MINUTE);
-    });
-    Some((sandbox.snapshot(), stack, pod))
+    let mut cluster = base.clone();
+    cluster.delete(&ObjectKey::cluster_scoped(Kind::Node, lost));
+    cluster.advance(ONE_MINUTE);
+    Some((cluster, stack, pod))
 }
 
 /// The simulated time to wait so that a lost node is detected.
@@ -155,35 +143,27 @@ impl TrialOperation {
         purpose: PlanPurpose,
         consents: Vec<String>,
     ) -> Self {
-        Self::with_extent(name, base, stack, purpose, consents, TrialCoverage::Exhaustive).await
+        Self::with_coverage(name, base, stack, purpose, consents, TrialCoverage::Exhaustive).await
     }
 
-    pub(super) async fn with_extent(
+    pub(super) async fn with_coverage(
         name: String,
         base: SimCluster,
         stack: Stack,
         purpose: PlanPurpose,
         consents: Vec<String>,
-        extent: TrialCoverage,
+        coverage: TrialCoverage,
     ) -> Self {
-        let (faults, is_large) = (BTreeMap::new(), extent != TrialCoverage::Exhaustive);
-        let trial = Trial {
-            stack: &stack,
-            previous: None,
-            purpose,
-            consents: &consents,
-            faults,
-            recording: None,
-            is_large,
-        };
-        let (baseline, recording) = match extent {
+        let is_large = coverage != TrialCoverage::Exhaustive;
+        let trial = Trial { is_large, ..Trial::new(&stack, purpose, &consents) };
+        let (baseline, recording) = match coverage {
             TrialCoverage::SeparateSample => (trial::run(&base, &trial, &RealExecutor).await, None),
             TrialCoverage::Exhaustive | TrialCoverage::SharedSample => {
                 let (baseline, recording) = trial::run_and_record(&base, &trial).await;
                 (baseline, Some(recording))
             }
         };
-        Self { name, base, stack, earlier: None, purpose, consents, recording, is_large, baseline }
+        Self { name, base, stack, previous: None, purpose, consents, recording, is_large, baseline }
     }
 
     /// Runs a trial. Unless a fault is an outside change to the stack, the final objects must match the fault-free run.
@@ -207,15 +187,12 @@ impl TrialOperation {
         recording: Option<&Recording>,
     ) -> TrialReport {
         let interfered = faults.values().any(|fault| fault.is_interference());
-        let Self { stack, purpose, consents, .. } = self;
         let trial = Trial {
-            stack,
-            previous: self.earlier.as_ref(),
-            purpose: *purpose,
-            consents,
+            previous: self.previous.as_ref(),
             faults,
             recording,
             is_large: self.is_large,
+            ..Trial::new(&self.stack, self.purpose, &self.consents)
         };
         let mut report = trial::run(&self.base, &trial, executor).await;
         if !interfered && report.final_objects != self.baseline.final_objects {
@@ -252,29 +229,17 @@ pub fn initial_world(stack: &Stack) -> SimCluster {
 }
 
 pub async fn after_apply(base: &SimCluster, stack: &Stack) -> SimCluster {
-    let scene = super::trial_context::TrialContext::new(base, stack);
-    let faults = BTreeMap::new();
-    let purpose = PlanPurpose::Apply;
-    let trial = Trial {
-        stack,
-        previous: None,
-        purpose,
-        consents: &[],
-        faults,
-        recording: None,
-        is_large: false,
-    };
-    super::converge::converge(&scene, &trial, &RealExecutor).await;
-    scene.sandbox.snapshot()
+    let context = TrialContext::new(base, stack);
+    converge(&context, &Trial::new(stack, PlanPurpose::Apply, &[]), &RealExecutor).await;
+    context.sandbox.snapshot()
 }
 
 /// Writes a little data to every simulated database, so that operations have regions to move and replicate.
 pub fn with_data(mut cluster: SimCluster) -> SimCluster {
-    let names: Vec<String> = cluster.databases.keys().cloned().collect();
-    for name in names {
+    let load = Load { databases: 1, groups: 4, bytes: 1 << 20, partitions: 1 };
+    for name in cluster.databases.clone().keys() {
         // A database that the stack has filled already is left as it is.
-        let _ = cluster
-            .load_database(&name, Load { databases: 1, groups: 4, bytes: 1 << 20, partitions: 1 });
+        let _ = cluster.load_database(name, load);
     }
     cluster.advance(ONE_MINUTE);
     cluster
@@ -296,9 +261,7 @@ fn migrate(stack: &mut Stack) {
 /// Upgrades each cluster to the next release series, if that series cannot run alongside the current version.
 fn upgrade_at_once(stack: &mut Stack) {
     for cluster in stack.clusters.values_mut() {
-        let mut numbers = version_numbers(&cluster.version);
-        numbers.iter_mut().nth_back(1).into_iter().for_each(|series| *series += 1);
-        let next = numbers.iter().map(u64::to_string).collect::<Vec<String>>().join(".");
+        let next = next_version(&cluster.version, 1);
         if !driver(cluster.engine).versions_interoperate(&cluster.version, &next) {
             cluster.version = next;
         }
@@ -400,9 +363,15 @@ fn rename(stack: &mut Stack) {
 
 fn upgrade(stack: &mut Stack) {
     for cluster in stack.clusters.values_mut() {
-        let mut numbers = version_numbers(&cluster.version);
-        numbers.last_mut().into_iter().for_each(|last| *last += 1);
-        let numbers: Vec<String> = numbers.iter().map(u64::to_string).collect();
-        cluster.version = numbers.join(".");
+        cluster.version = next_version(&cluster.version, 0);
     }
+}
+
+/// Increments one number of a version. `from_end` is 0 for the patch version.
+fn next_version(version: &str, from_end: usize) -> String {
+    let mut numbers = version_numbers(version);
+    if let Some(number) = numbers.iter_mut().nth_back(from_end) {
+        *number += 1;
+    }
+    numbers.iter().map(u64::to_string).collect::<Vec<_>>().join(".")
 }

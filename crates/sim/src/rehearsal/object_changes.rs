@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::stack::Stack;
 
 use crate::sandbox::SimCluster;
+use crate::sandbox::values::{is_terminating, label};
 
 /// The stack's objects that differ between two snapshots.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,14 +25,12 @@ impl ObjectChanges {
             let all = cluster.objects.iter().filter(|(key, object)| {
                 is_relevant(key, stack)
                     && (key.kind == Kind::Namespace
-                        || object.value["metadata"]["labels"][LABEL_STACK] == *stack.name)
+                        || label(&object.value, LABEL_STACK) == stack.name)
             });
             all.map(|(key, _)| key.clone()).collect()
         };
         let (old, new) = (ours(before), ours(after));
         let is_deleted = |key: &&ObjectKey| {
-            let is_terminating =
-                |value: &Value| value["metadata"].get("deletionTimestamp").is_some();
             after.get(key).is_none_or(is_terminating)
                 && !before.get(key).is_some_and(is_terminating)
         };

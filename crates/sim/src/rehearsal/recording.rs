@@ -1,15 +1,18 @@
-//! Records an operation's fault-free run, which trials replay up to their first fault. Until then, all trials send the same
-//! requests and get the same responses.
+//! The result of a trial, and the recording of an operation's fault-free run. Trials replay the
+//! recording up to their first fault: until then, all send the same requests and get the same
+//! responses.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tsinfra_model::plan::Plan;
 
 use super::faults::fault::Fault;
 use super::faults::write_request::WriteResponse;
 use super::monitors::actor_monitor::ActorMonitor;
-use super::monitors::rules::SafetyMonitor;
-use super::trial_report::TrialReport;
+use super::monitors::rules::{QuorumGroup, ReadyMembers, SafetyMonitor};
+use super::object_changes::ObjectChanges;
 use crate::sandbox::SimCluster;
 
 /// A fault-free run that can be partly replayed.
@@ -17,17 +20,17 @@ use crate::sandbox::SimCluster;
 pub struct Recording {
     pub(super) plan: Option<Arc<Plan>>,
     /// The result of each write request and each wait, in order.
-    frames: Vec<RecordedFrame>,
+    pub(super) frames: Vec<RecordedFrame>,
     /// The state of the monitors and logs before each write request.
-    checkpoint: Vec<EffectCheckpoint>,
+    pub(super) checkpoints: Vec<EffectCheckpoint>,
     pub(super) report: Option<TrialReport>,
 }
 
 #[derive(Clone, Debug)]
-struct RecordedFrame {
-    after: SimCluster,
+pub(super) struct RecordedFrame {
+    pub(super) after: SimCluster,
     /// The response to a write request, or `None` if the run was waiting instead.
-    response: Option<WriteResponse>,
+    pub(super) response: Option<WriteResponse>,
 }
 
 #[derive(Clone, Debug)]
@@ -59,27 +62,33 @@ impl Recording {
             line.push_str(&format!("  <- {fault}"));
         }
         // After a fault that takes members down, the minimum of ready members is no longer tracked.
-        if let Some(before) = self.checkpoint.get(effect).filter(|_| fault.disrupts_members()) {
+        if let Some(before) = self.checkpoints.get(effect).filter(|_| fault.disrupts_members()) {
             report.min_ready = before.rules.min_ready();
         }
         Some(report)
     }
+}
 
-    pub(super) fn push_checkpoint(&mut self, before: EffectCheckpoint) {
-        self.checkpoint.push(before);
-    }
-
-    pub(super) fn push_frame(&mut self, after: SimCluster, response: Option<WriteResponse>) {
-        self.frames.push(RecordedFrame { after, response });
-    }
-
-    pub(super) fn checkpoint(&self, effect: usize) -> Option<&EffectCheckpoint> {
-        self.checkpoint.get(effect)
-    }
-
-    /// Returns the cluster and response after a recorded write or wait. Panics if none exists: trials must be deterministic.
-    pub(super) fn frame(&self, number: usize) -> (SimCluster, Option<WriteResponse>) {
-        let RecordedFrame { after, response } = &self.frames[number];
-        (after.clone(), response.clone())
-    }
+/// The result of one trial.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrialReport {
+    /// Rule violations and unexpected outcomes.
+    pub violations: Vec<String>,
+    /// The number of write requests in the run with injected faults.
+    pub effects: usize,
+    /// The number of fault-free reruns that were needed until the plan was empty.
+    pub reruns: usize,
+    /// The number of refusals whose suggested fix was applied.
+    pub fixes: usize,
+    /// One log line per write.
+    pub journal: Vec<String>,
+    pub final_objects: BTreeSet<String>,
+    /// The simulated duration of the run with injected faults.
+    pub duration: Duration,
+    /// The request number and description of each action in the run with injected faults.
+    pub actions: Vec<(usize, String)>,
+    /// The lowest ready count of each group since all of its members were ready.
+    pub min_ready: BTreeMap<QuorumGroup, ReadyMembers>,
+    /// The objects that had changed when tsinfra was killed, or `None` if it was not killed.
+    pub crash_changes: Option<ObjectChanges>,
 }

@@ -18,8 +18,10 @@ use tsinfra_presentation::render::text::{count, wrap};
 use tsinfra_presentation::render::{self};
 
 use super::faults::fault::Fault;
-use super::forecast::{CrashResult, QuorumMargin, RehearsalResult};
+use super::forecast::{CrashResult, QuorumMargin, RehearsalResult, ReplicaMargin, StartedWork};
+use super::object_changes::ObjectChanges;
 use super::sample::action_kind;
+use super::soak::{SoakSummary, TrialFailure};
 use super::trial::TrialReport;
 
 /// The maximum number of request log lines shown for a failed trial, excluding lock writes.
@@ -33,155 +35,203 @@ const MAX_FAILURES: usize = 3;
 const MAX_SIMILAR: usize = 6;
 
 pub fn text(plan: &Plan, result: &RehearsalResult) -> String {
-    let mut text = String::new();
-    let verb = plan.purpose.command();
-    write_wrapped(
-        &mut text,
-        &format!(
-            "Rehearsed `{verb}` of stack `{}` {}.",
-            plan.stack,
-            render::plan::describe_target(plan)
-        ),
-        "",
-        "",
-    );
-    write_wrapped(
-        &mut text,
-        "The rehearsal ran on a simulated copy of the cluster. Nothing was changed.",
-        "",
-        "",
-    );
-    text.push('\n');
-    let sum = plan.summary();
-    let steps = count(plan.steps.len(), "step");
-    let took = format!(
-        "{steps}, {} in simulated time (simulated members start within seconds). The timeouts of a real run add up to \
-         {}.",
-        seconds(result.duration.as_secs()),
-        seconds(result.total_timeout.as_secs())
-    );
-    write_wrapped(&mut text, &took, "  ", "  ");
-    let data = format!("Data: {} to move, {} to delete.", moved_amount(&sum), deleted_amount(&sum));
-    write_wrapped(&mut text, &data, "  ", "  ");
-    text.push_str(&region_impact::section(plan));
+    let order = plan.order().unwrap_or_default();
+    let mut report = RehearsalText { plan, numbers: steps::numbers(&order), text: String::new() };
+    report.summary(result);
     // A destroy is meant to stop all members.
     if plan.purpose == PlanPurpose::Apply {
-        margins(&mut text, &result.margins);
+        report.margins(&result.margins);
     }
-    crashes(&mut text, plan, &result.crashes);
-    write_trials(&mut text, result);
-    text
+    report.crashes(&result.crashes);
+    report.trials(result);
+    result.failures.iter().take(MAX_FAILURES).for_each(|failure| report.failure(failure));
+    report.text
 }
 
-fn write_wrapped(text: &mut String, line: &str, first: &str, rest: &str) {
-    let _ = writeln!(text, "{}", wrap(line, first, rest));
+struct RehearsalText<'a> {
+    plan: &'a Plan,
+    /// The number under which the plan lists each step.
+    numbers: BTreeMap<&'a StepId, usize>,
+    text: String,
 }
 
-fn margins(text: &mut String, quorum_margins: &[QuorumMargin]) {
-    if quorum_margins.is_empty() {
-        return;
+impl RehearsalText<'_> {
+    /// Appends a wrapped paragraph, with prefixes for its first line and for its other lines.
+    fn write(&mut self, first: &str, rest: &str, paragraph: &str) {
+        self.text.extend([&wrap(paragraph, first, rest), "\n"]);
     }
-    text.push_str("\nMinimum number of ready members (after all were first ready):\n\n");
-    for margin in quorum_margins {
-        let QuorumMargin { cluster, domain, ready, total, .. } = margin;
-        let role = domain_title(domain);
-        let mut line = format!("{cluster}, {role} members: {ready} of {total} ready");
-        for (what, running, total) in &margin.replicas {
-            let _ = write!(line, "; {what}: at least {running} of {total} replicas running");
+
+    fn paragraph(&mut self, paragraph: &str) {
+        self.write("", "", paragraph);
+    }
+
+    fn list_item(&mut self, item: &str) {
+        self.write("  ", "    ", item);
+    }
+
+    fn summary(&mut self, result: &RehearsalResult) {
+        let plan = self.plan;
+        let (verb, target) = (plan.purpose.command(), render::plan::describe_target(plan));
+        self.paragraph(&format!("Rehearsed `{verb}` of stack `{}` {target}.", plan.stack));
+        self.paragraph(
+            "The rehearsal ran on a simulated copy of the cluster. Nothing was changed.",
+        );
+        self.text.push('\n');
+        let duration = format!(
+            "{}, {} in simulated time (simulated members start within seconds). The timeouts of a \
+             real run add up to {}.",
+            count(plan.steps.len(), "step"),
+            seconds(result.duration.as_secs()),
+            seconds(result.total_timeout.as_secs())
+        );
+        self.write("  ", "  ", &duration);
+        let summary = plan.summary();
+        let (moved, deleted) = (moved_amount(&summary), deleted_amount(&summary));
+        self.write("  ", "  ", &format!("Data: {moved} to move, {deleted} to delete."));
+        self.text.push_str(&region_impact::section(plan));
+    }
+
+    fn margins(&mut self, margins: &[QuorumMargin]) {
+        if margins.is_empty() {
+            return;
         }
-        if domain == "control" {
-            let _ = write!(line, "; quorum is {}", total / 2 + 1);
-        }
-        write_wrapped(text, &line, "  ", "    ");
-    }
-}
-
-fn crashes(text: &mut String, plan: &Plan, crashes: &[CrashResult]) {
-    if crashes.is_empty() {
-        return;
-    }
-    let heading =
-        "If tsinfra is killed after a step (changes made so far; reruns needed to finish):";
-    text.push('\n');
-    write_wrapped(text, heading, "", "");
-    text.push('\n');
-    let order = plan.order().unwrap_or_default();
-    let numbers = steps::numbers(&order);
-    let mut by_kind: BTreeMap<&str, Vec<&CrashResult>> = BTreeMap::new();
-    for crash in crashes.iter().filter(|crash| crash.violations.is_empty()) {
-        by_kind.entry(action_kind(&crash.after)).or_default().push(crash);
-    }
-    for crash in crashes {
-        let similar =
-            by_kind.get_mut(action_kind(&crash.after)).filter(|_| crash.violations.is_empty());
-        match similar {
-            // Already included in the summary at the first crash of this kind.
-            Some(similar) if similar.is_empty() => {}
-            Some(similar) if similar.len() > MAX_SIMILAR => {
-                write_crash_group(text, (plan, &numbers), &std::mem::take(similar));
+        self.text.push_str("\nMinimum number of ready members (after all were first ready):\n\n");
+        for QuorumMargin { cluster, domain, ready, total, replicas } in margins {
+            let role = domain_title(domain);
+            let mut line = format!("{cluster}, {role} members: {ready} of {total} ready");
+            for ReplicaMargin { name, running, total } in replicas {
+                let _ = write!(line, "; {name}: at least {running} of {total} replicas running");
             }
-            _ => write_crash(text, (plan, &numbers), crash),
+            if domain == "control" {
+                let _ = write!(line, "; quorum is {}", total / 2 + 1);
+            }
+            self.list_item(&line);
+        }
+    }
+
+    fn crashes(&mut self, crashes: &[CrashResult]) {
+        if crashes.is_empty() {
+            return;
+        }
+        self.text.push('\n');
+        self.paragraph(
+            "If tsinfra is killed after a step (changes made so far; reruns needed to finish):",
+        );
+        self.text.push('\n');
+        let mut by_kind: BTreeMap<&str, Vec<&CrashResult>> = BTreeMap::new();
+        for crash in crashes.iter().filter(|crash| crash.violations.is_empty()) {
+            by_kind.entry(action_kind(&crash.after)).or_default().push(crash);
+        }
+        for crash in crashes {
+            let similar = by_kind.get_mut(action_kind(&crash.after));
+            match similar.filter(|_| crash.violations.is_empty()) {
+                // Already included in the summary at the first crash of this kind.
+                Some(similar) if similar.is_empty() => {}
+                Some(similar) if similar.len() > MAX_SIMILAR => {
+                    self.crash_group(&std::mem::take(similar))
+                }
+                _ => self.crash_group(&[crash]),
+            }
+        }
+    }
+
+    /// Writes one line for the crashes after steps of one kind, with the worst-case counts.
+    fn crash_group(&mut self, crashes: &[&CrashResult]) {
+        let [first, others @ ..] = crashes else { return };
+        let step = first.step.as_ref().and_then(|id| self.plan.steps.get(id));
+        let mut title = step.map_or(&first.after, |step| &step.title).clone();
+        if !others.is_empty() {
+            let _ = write!(title, " (and {} similar steps), worst case", others.len());
+        }
+        let most = crashes
+            .iter()
+            .map(|crash| counts(crash))
+            .fold([0; 6], |most, counts| std::array::from_fn(|at| most[at].max(counts[at])));
+        let reruns = crashes.iter().map(|crash| crash.reruns).max().unwrap_or(0);
+        let numbers = crashes.iter().filter_map(|crash| self.numbers.get(crash.step.as_ref()?));
+        let mut numbers: Vec<usize> = numbers.copied().collect();
+        numbers.sort_unstable();
+        let indent = "       ";
+        let line = format!("{title}: {}; {}", describe_counts(most), runs(reruns));
+        self.write(&format!("  {:>3}  ", ranges(&numbers)), indent, &line);
+        for violation in &first.violations {
+            self.write(indent, indent, &format!("SAFETY RULE VIOLATED: {violation}"));
+        }
+    }
+
+    fn trials(&mut self, result: &RehearsalResult) {
+        self.text.push('\n');
+        for violation in &result.violations {
+            let line = format!("SAFETY RULE VIOLATED in the fault-free run: {violation}");
+            self.write("", "  ", &line);
+        }
+        if result.is_sample {
+            self.paragraph(&format!(
+                "The plan is large, so only a sample was tested: crashes after {}. Use \
+                 --exhaustive to test everything, which may take hours.",
+                count(result.crashes.len(), "step")
+            ));
+        }
+        let SoakSummary { trials, reruns_max, fixed, .. } = result.tally;
+        if trials == 0 {
+            return;
+        }
+        let trials = format!(
+            "{} ({} fault types, one per trial, injected at {})",
+            count(trials, "additional trial"),
+            result.fault_kinds,
+            if result.is_sample { "a sample of requests" } else { "every request" }
+        );
+        self.paragraph(&match result.failures.len() {
+            0 => format!(
+                "No safety rule was violated in {trials}. Each trial needed at most {} to finish.",
+                runs(reruns_max)
+            ),
+            failed => format!("{failed} of {trials} violated a safety rule."),
+        });
+        if fixed > 0 {
+            self.paragraph(&format!(
+                "In {fixed} of these trials, a plan was refused and the suggested fix had to be \
+                 applied first."
+            ));
+        }
+    }
+
+    fn failure(&mut self, TrialFailure { faults, report, .. }: &TrialFailure) {
+        let describe = |(request, fault): (&usize, &Fault)| {
+            format!("{} request {request}{}", fault.describe(), action_suffix(report, *request))
+        };
+        let faults: Vec<String> = faults.iter().map(describe).collect();
+        if faults.is_empty() {
+            self.write("", "  ", "In the fault-free run:");
+        } else {
+            self.write("", "  ", &format!("If {}:", faults.join(" and ")));
+        }
+        for line in &report.violations {
+            self.list_item(&truncate(line, MAX_LINE_CHARS));
+        }
+        self.text.push('\n');
+        let mut journal = report.journal.iter().filter(|line| !line.contains(" Lease/"));
+        for line in journal.by_ref().take(MAX_JOURNAL_LINES) {
+            self.list_item(&truncate(line, MAX_LINE_CHARS));
+        }
+        let omitted = journal.count();
+        if omitted > 0 {
+            self.list_item(&format!("{} omitted; use --json to see all", count(omitted, "line")));
         }
     }
 }
 
-type NumberedPlan<'a> = (&'a Plan, &'a BTreeMap<&'a StepId, usize>);
-
-/// The title of the step before a crash.
-fn title<'a>((plan, _): NumberedPlan<'a>, crash: &'a CrashResult) -> &'a str {
-    let step = crash.step.as_ref().and_then(|id| plan.steps.get(id));
-    step.map_or(&crash.after, |step| &step.title)
-}
-
-fn number_prefix((_, numbers): NumberedPlan<'_>, crashes: &[&CrashResult]) -> String {
-    let numbered = crashes.iter().filter_map(|crash| numbers.get(crash.step.as_ref()?).copied());
-    let mut numbered: Vec<usize> = numbered.collect();
-    numbered.sort_unstable();
-    format!("  {:>3}  ", ranges(&numbered))
-}
-
-fn write_crash(text: &mut String, plan: NumberedPlan<'_>, crash: &CrashResult) {
-    let then = runs(crash.reruns);
-    let line = format!("{}: {}; {then}", title(plan, crash), describe_counts(counts(crash)));
-    write_wrapped(text, &line, &number_prefix(plan, &[crash]), "       ");
-    for violation in &crash.violations {
-        write_wrapped(text, &format!("SAFETY RULE VIOLATED: {violation}"), "       ", "       ");
-    }
-}
-
-/// Summarizes crashes after steps of one kind in one line, with the worst-case counts.
-fn write_crash_group(text: &mut String, plan: NumberedPlan<'_>, crashes: &[&CrashResult]) {
-    let Some(first) = crashes.first() else { return };
-    let most = crashes.iter().fold([0; 6], |most, crash| {
-        let counts = counts(crash);
-        std::array::from_fn(|at| most[at].max(counts[at]))
-    });
-    let reruns = crashes.iter().map(|crash| crash.reruns).max().unwrap_or(0);
-    let line = format!(
-        "{} (and {} similar steps), worst case: {}; {}",
-        title(plan, first),
-        crashes.len() - 1,
-        describe_counts(most),
-        runs(reruns)
-    );
-    write_wrapped(text, &line, &number_prefix(plan, crashes), "       ");
+/// The objects added, changed and destroyed, and the restarts, moves and statements started before a crash.
+fn counts(crash: &CrashResult) -> [usize; 6] {
+    let ObjectChanges { created, changed, deleted } = &crash.changes;
+    let StartedWork { restarts, moves, statements } = crash.started;
+    [created.len(), changed.len(), deleted.len(), restarts, moves, statements]
 }
 
 /// Formats a number of reruns: `1 more run`, `2 more runs`.
 fn runs(number: usize) -> String {
     count(number, "more run")
-}
-
-/// The objects added, changed and destroyed, and the restarts, moves and statements started before a crash.
-fn counts(CrashResult { changes: leaves, started: begun, .. }: &CrashResult) -> [usize; 6] {
-    [
-        leaves.created.len(),
-        leaves.changed.len(),
-        leaves.deleted.len(),
-        begun.restarts,
-        begun.moves,
-        begun.statements,
-    ]
 }
 
 fn describe_counts(counts: [usize; 6]) -> String {
@@ -197,88 +247,6 @@ fn describe_counts(counts: [usize; 6]) -> String {
     let parts = parts.into_iter().zip(counts).filter(|(_, number)| *number > 0);
     let parts: Vec<String> = parts.map(|(part, _)| part).collect();
     if parts.is_empty() { "only labels or the state changed".to_owned() } else { parts.join(", ") }
-}
-
-fn write_trials(text: &mut String, result: &RehearsalResult) {
-    text.push('\n');
-    for violation in &result.violations {
-        write_wrapped(
-            text,
-            &format!("SAFETY RULE VIOLATED in the fault-free run: {violation}"),
-            "",
-            "  ",
-        );
-    }
-    if result.is_sample {
-        let steps = count(result.crashes.len(), "step");
-        write_wrapped(
-            text,
-            &format!(
-                "The plan is large, so only a sample was tested: crashes after {steps}. Use --exhaustive to test \
-                 everything, which may take hours."
-            ),
-            "",
-            "",
-        );
-    }
-    let tally = result.tally;
-    let broken = result.failures.len();
-    if tally.trials > 0 {
-        let trials = format!(
-            "{} ({} fault types, one per trial, injected at {})",
-            count(tally.trials, "additional trial"),
-            result.fault_kinds,
-            if result.is_sample { "a sample of requests" } else { "every request" }
-        );
-        let line = match broken {
-            0 => format!(
-                "No safety rule was violated in {trials}. Each trial needed at most {} to finish.",
-                runs(tally.reruns_max)
-            ),
-            broken => format!("{broken} of {trials} violated a safety rule."),
-        };
-        write_wrapped(text, &line, "", "");
-        if tally.fixed > 0 {
-            let line = format!(
-                "In {} of these trials, a plan was refused and the suggested fix had to be applied first.",
-                tally.fixed
-            );
-            write_wrapped(text, &line, "", "");
-        }
-    }
-    for failure in result.failures.iter().take(MAX_FAILURES) {
-        let fault = |(request, fault): (&usize, &Fault)| {
-            format!(
-                "{} request {request}{}",
-                fault.describe(),
-                action_suffix(&failure.report, *request)
-            )
-        };
-        let faults: Vec<String> = failure.faults.iter().map(fault).collect();
-        if faults.is_empty() {
-            write_wrapped(text, "In the fault-free run:", "", "  ")
-        } else {
-            write_wrapped(text, &format!("If {}:", faults.join(" and ")), "", "  ")
-        }
-        for line in &failure.report.violations {
-            write_wrapped(text, &truncate(line, MAX_LINE_CHARS), "  ", "    ");
-        }
-        text.push('\n');
-        let is_shown = |line: &&String| !line.contains(" Lease/");
-        let journal: Vec<&String> = failure.report.journal.iter().filter(is_shown).collect();
-        let omitted = journal.len().saturating_sub(MAX_JOURNAL_LINES);
-        for line in journal.iter().take(MAX_JOURNAL_LINES) {
-            write_wrapped(text, &truncate(line, MAX_LINE_CHARS), "  ", "    ");
-        }
-        if omitted > 0 {
-            write_wrapped(
-                text,
-                &format!("{} omitted; use --json to see all", count(omitted, "line")),
-                "  ",
-                "    ",
-            );
-        }
-    }
 }
 
 /// Returns a request's action, formatted to be appended to a message. Empty if the request is not a plan action.
@@ -308,7 +276,7 @@ pub fn json(plan: &Plan, result: &RehearsalResult) -> Value {
         let replicas = margin
             .replicas
             .iter()
-            .map(|(what, running, total)| json!({ "of": what, "running": running, "all": total }));
+            .map(|ReplicaMargin { name, running, total }| json!({ "of": name, "running": running, "all": total }));
         json!({
             "cluster": margin.cluster,
             "domain": margin.domain,

@@ -116,7 +116,7 @@ pub(super) fn map_parallel<J: Sync, T: Send>(
 }
 
 /// Runs one trial. If it fails, removes the faults that the failure does not need.
-pub async fn run_and_minimize(
+async fn run_and_minimize(
     operation: &TrialOperation,
     faults: BTreeMap<usize, Fault>,
 ) -> Result<TrialReport, Box<TrialFailure>> {
@@ -124,15 +124,15 @@ pub async fn run_and_minimize(
     if report.violations.is_empty() {
         return Ok(report);
     }
-    let mut smallest = (faults, report);
-    for effect in smallest.0.keys().copied().collect::<Vec<usize>>() {
-        let mut fewer = smallest.0.clone();
-        fewer.remove(&effect);
+    let mut smallest =
+        TrialFailure { operation: operation.name.clone(), faults: faults.clone(), report };
+    for effect in faults.keys() {
+        let mut fewer = smallest.faults.clone();
+        fewer.remove(effect);
         let report = operation.run_with_faults(fewer.clone()).await;
         if !report.violations.is_empty() {
-            smallest = (fewer, report);
+            (smallest.faults, smallest.report) = (fewer, report);
         }
     }
-    let (faults, report) = smallest;
-    Err(Box::new(TrialFailure { operation: operation.name.clone(), faults, report }))
+    Err(Box::new(smallest))
 }

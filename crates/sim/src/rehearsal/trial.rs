@@ -15,19 +15,27 @@ use super::faults::faulty::FaultyWorld;
 use super::monitors::actor_monitor;
 use super::object_changes::ObjectChanges;
 use super::recording::Recording;
+pub use super::recording::TrialReport;
 use super::trial_context::TrialContext;
-pub use super::trial_report::{RERUNS_MAX, TrialReport};
 use crate::sandbox::SimCluster;
+use crate::sandbox::values::label;
 
 /// Runs a trial deterministically.
-pub async fn run(base: &SimCluster, trial: &Trial<'_>, executor: &impl Executor) -> TrialReport {
+pub(super) async fn run(
+    base: &SimCluster,
+    trial: &Trial<'_>,
+    executor: &impl Executor,
+) -> TrialReport {
     let context = TrialContext { is_large: trial.is_large, ..TrialContext::new(base, trial.stack) };
     run_in(&context, base, trial, executor).await
 }
 
-pub async fn run_and_record(base: &SimCluster, trial: &Trial<'_>) -> (TrialReport, Recording) {
+pub(super) async fn run_and_record(
+    base: &SimCluster,
+    trial: &Trial<'_>,
+) -> (TrialReport, Recording) {
     let context = TrialContext { is_large: trial.is_large, ..TrialContext::new(base, trial.stack) };
-    let context = context.with_recording();
+    context.recorded_run.replace(Some(Recording::default()));
     let report = run_in(&context, base, trial, &RealExecutor).await;
     let mut recording = context.recorded_run.take().unwrap_or_default();
     recording.report = Some(report.clone());
@@ -49,22 +57,17 @@ async fn run_in(
     if let Some(known) = known {
         return known;
     }
-    let took = context.sandbox.elapsed();
+    let duration = context.sandbox.elapsed();
     let min_ready = context.monitor.borrow().min_ready();
     context.sandbox.modify_cluster(SimCluster::clear_faults);
     context.advance(DELIVERY_PAUSE);
     let reruns = converge(context, trial, executor).await;
     let is_undisturbed = !trial.faults.values().any(|fault| fault.is_interference());
     if is_undisturbed {
-        let final_objects = context.sandbox.snapshot();
-        let violations = actor_monitor::check_final_inventory(
-            &final_objects,
-            &trial.stack.name,
-            &trial.stack.namespace,
-        );
-        violations
-            .into_iter()
-            .for_each(|violations| context.monitor.borrow_mut().report(violations));
+        let (cluster, Stack { name, namespace, .. }) = (context.sandbox.cluster(), trial.stack);
+        for violation in actor_monitor::check_final_inventory(&cluster, name, namespace) {
+            context.monitor.borrow_mut().report(violation);
+        }
     }
     let journal = context.journal.borrow().clone();
     let violations = context.monitor.borrow().violations();
@@ -80,7 +83,7 @@ async fn run_in(
         fixes: context.fixes.get(),
         journal,
         final_objects,
-        duration: took,
+        duration,
         actions,
         min_ready,
         crash_changes,
@@ -94,7 +97,7 @@ async fn faulty_run(context: &TrialContext, trial: &Trial<'_>, executor: &impl E
         .watched()
         .replaying(trial.recording);
     let ben = FaultyWorld::new(context, "ben", may_delete, BTreeMap::new());
-    let apply_first = async {
+    let first = async {
         let end = anna.run_until_killed(apply_first(&anna, trial, executor)).await;
         context.rival_may_start.set(true);
         end
@@ -105,26 +108,22 @@ async fn faulty_run(context: &TrialContext, trial: &Trial<'_>, executor: &impl E
             tokio::task::yield_now().await;
         }
         if rival {
-            drop(
-                ben.run_until_killed(plan_and_apply(&ben, trial, "ben", trial.consents, executor))
-                    .await,
-            );
+            ben.run_until_killed(plan_and_apply(&ben, trial, trial.consents, executor)).await;
         }
         context.rival_finished.set(true);
     };
-    let (end, ()) = join(apply_first, second).await;
-    if let Some(Ok((plan, outcome))) = end
+    let (end, ()) = join(first, second).await;
+    if let Some(Ok(run)) = end
         && trial.faults.is_empty()
     {
-        if let Some(outcome) = outcome.filter(|outcome| !outcome.is_complete(&plan)) {
-            let why = outcome.reasons(&plan).join("; ");
+        if let Some(why) = run.failure() {
             context
                 .monitor
                 .borrow_mut()
                 .report(format!("the fault-free run does not complete: {why}"));
         }
         if let Some(recording) = context.recorded_run.borrow_mut().as_mut() {
-            recording.plan = Some(plan);
+            recording.plan = Some(run.plan);
         }
     }
     anna.effects()
@@ -136,16 +135,16 @@ async fn apply_first(
     trial: &Trial<'_>,
     executor: &impl Executor,
 ) -> ActorResult {
-    match trial.recording.and_then(|way| way.plan.as_ref()) {
-        Some(plan) => Ok(execute_plan(world, plan.clone(), "anna", executor).await),
-        None => plan_and_apply(world, trial, "anna", trial.consents, executor).await,
+    match trial.recording.and_then(|recording| recording.plan.as_ref()) {
+        Some(plan) => Ok(execute_plan(world, plan.clone(), executor).await),
+        None => plan_and_apply(world, trial, trial.consents, executor).await,
     }
 }
 
 /// The stack's objects, except Leases, ConfigMaps and PersistentVolumes.
 pub fn final_objects(cluster: &SimCluster, stack: &Stack) -> BTreeSet<String> {
     let ours = cluster.objects.iter().filter(|(key, object)| {
-        object.value["metadata"]["labels"][LABEL_STACK] == *stack.name
+        label(&object.value, LABEL_STACK) == stack.name
             && !matches!(key.kind, Kind::Lease | Kind::ConfigMap | Kind::PersistentVolume)
     });
     ours.map(|(key, _)| key.to_string()).collect()

@@ -3,16 +3,15 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use tsinfra_model::observed::ObjectVersion;
 use tsinfra_model::stack::Stack;
 use tsinfra_model::world::World;
 
-use super::faults::write_request::{WriteRequest, WriteResponse};
+use super::faults::write_request::{WriteRequest, WriteResponse, WriteResult};
 use super::monitors::rules::{Actor, SafetyMonitor};
 use super::recording::Recording;
 use crate::sandbox::{Sandbox, SimCluster, now};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct TrialContext {
     pub sandbox: Sandbox,
     pub monitor: RefCell<SafetyMonitor>,
@@ -56,25 +55,10 @@ impl TrialContext {
         Self {
             sandbox: Sandbox::from_snapshot(base.clone()),
             monitor: RefCell::new(SafetyMonitor::new(base, stack)),
-            journal: RefCell::default(),
             namespace: stack.namespace.clone(),
             stack: stack.name.clone(),
-            delayed: RefCell::default(),
-            rival_finished: Cell::new(false),
-            rival_may_start: Cell::new(false),
-            backups: RefCell::default(),
-            fixes: Cell::default(),
-            crash_snapshot: RefCell::default(),
-            actions: RefCell::default(),
-            recorded_run: RefCell::default(),
-            harmless_fault_at: Cell::default(),
-            is_large: false,
-            checked_at: Cell::default(),
+            ..Self::default()
         }
-    }
-
-    pub(super) fn with_recording(self) -> Self {
-        Self { recorded_run: RefCell::new(Some(Recording::default())), ..self }
     }
 
     /// Advances the simulated clock, checking the invariants after each change.
@@ -95,9 +79,9 @@ impl TrialContext {
     pub(super) fn check(&self) {
         let (now, mut rules) = (self.sandbox.elapsed(), self.monitor.borrow_mut());
         if self.is_large && self.checked_at.replace(now) == now {
-            self.sandbox.modify_cluster(|cluster| rules.track_lock_write(cluster))
+            rules.track_lock_write(&self.sandbox.cluster());
         } else {
-            self.sandbox.modify_cluster(|cluster| rules.check_invariants(cluster))
+            rules.check_invariants(&self.sandbox.cluster());
         }
     }
 
@@ -120,49 +104,39 @@ impl TrialContext {
                 is_delayed: true,
                 last_observed: last_observed.as_ref(),
             };
-            drop(self.execute(&actor, &request));
+            let _ = self.execute(&actor, &request);
         }
     }
 
     /// Executes a write and checks it against the safety rules.
     pub(super) fn execute(&self, actor: &Actor<'_>, request: &WriteRequest) -> WriteResponse {
-        // Lock writes are checked when they are requested.
-        let is_checked = !matches!(request, WriteRequest::CompareAndSwap(..));
-        let before = is_checked.then(|| self.sandbox.snapshot());
-        let outcome = now(async {
-            match request {
-                WriteRequest::Perform(action) => self
-                    .sandbox
-                    .perform(action)
-                    .await
-                    .map(|output| (ObjectVersion::default(), output)),
-                WriteRequest::SaveInventory(inventory) => {
-                    self.sandbox.save_inventory(inventory).await.map(|()| Default::default())
-                }
-                WriteRequest::DeleteInventory => {
-                    let dropped = self.sandbox.delete_inventory(&self.namespace, &self.stack);
-                    dropped.await.map(|()| Default::default())
-                }
-                WriteRequest::CompareAndSwap(key, manifest, version) => self
-                    .sandbox
-                    .compare_and_swap(key, manifest, version.as_ref())
-                    .await
-                    .map(|version| (version, None)),
+        let (sandbox, before) = (&self.sandbox, self.sandbox.snapshot());
+        let outcome = match request {
+            WriteRequest::Perform(action) => now(sandbox.perform(action))
+                .map(|output| WriteResult { output, ..WriteResult::default() }),
+            WriteRequest::SaveInventory(inventory) => {
+                now(sandbox.save_inventory(inventory)).map(|()| WriteResult::default())
             }
-        });
+            WriteRequest::DeleteInventory => {
+                let deleted = now(sandbox.delete_inventory(&self.namespace, &self.stack));
+                deleted.map(|()| WriteResult::default())
+            }
+            WriteRequest::CompareAndSwap(key, manifest, version) => {
+                let written = now(sandbox.compare_and_swap(key, manifest, version.as_ref()));
+                written.map(|version| WriteResult { version, output: None })
+            }
+        };
         // A rejected write changes nothing.
-        match (request, before, &outcome) {
-            (WriteRequest::Perform(action), Some(before), Ok(_)) => {
-                self.monitor.borrow_mut().check_action(&before, actor, action);
+        if outcome.is_ok() {
+            let mut monitor = self.monitor.borrow_mut();
+            match request {
+                WriteRequest::Perform(action) => monitor.check_action(&before, actor, action),
+                WriteRequest::SaveInventory(_) | WriteRequest::DeleteInventory => {
+                    monitor.check_inventory_write(&before, actor)
+                }
+                // Lock writes are checked when they are requested.
+                WriteRequest::CompareAndSwap(..) => {}
             }
-            (
-                WriteRequest::SaveInventory(_) | WriteRequest::DeleteInventory,
-                Some(before),
-                Ok(_),
-            ) => {
-                self.monitor.borrow_mut().check_inventory_write(&before, actor);
-            }
-            _ => {}
         }
         self.check();
         outcome

@@ -7,13 +7,15 @@ pub(super) mod workers;
 mod rows;
 mod restic;
 
+use std::slice;
 use std::time::Duration;
 
 use tsinfra_model::backup::request::{DataRequest, DataResponse};
 use tsinfra_model::observed::ReadScope;
 use tsinfra_model::world::World;
 
-use super::Sandbox;
+use super::databases::SimDataError;
+use super::{Sandbox, databases};
 
 impl Sandbox {
     /// Waits in `world` for as long as the request transfers files. `world` is this sandbox, or wraps it.
@@ -29,10 +31,11 @@ impl Sandbox {
     }
 
     /// Executes a request whose transfer is complete.
-    pub(crate) fn serve(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
+    pub(crate) fn serve(&self, request: &DataRequest<'_>) -> Result<DataResponse, SimDataError> {
         let query = |scope, pod, statement| {
-            super::databases::query(&self.cluster.borrow(), scope, pod, statement)
-                .map(DataResponse::Query)
+            let mut responses =
+                databases::query(&self.cluster(), scope, pod, slice::from_ref(statement))?;
+            responses.pop().map(DataResponse::Query).ok_or(SimDataError::NoResponse)
         };
         match *request {
             DataRequest::Query(scope, statement) => return query(scope, None, statement),
@@ -42,7 +45,7 @@ impl Sandbox {
             _ => {}
         }
         if self.is_read_only {
-            return Err("the sandbox was opened read-only".to_owned());
+            return Err(SimDataError::ReadOnly);
         }
         let mut cluster = self.cluster.borrow_mut();
         let before = cluster.backups.clone();
@@ -57,7 +60,7 @@ impl Sandbox {
             | DataRequest::Fingerprint(scope, ..)
             | DataRequest::Operate(scope, ..) => {
                 let view = self.views.view(&cluster, scope);
-                rows::serve(&mut cluster, (scope, &view), request)
+                rows::serve(&mut cluster, scope, &view, request)
             }
         };
         let has_changed = cluster.backups != before || matches!(request, DataRequest::Operate(..));

@@ -21,7 +21,7 @@ pub(super) fn issue(cluster: &mut SimCluster, key: &ObjectKey) {
     if key.kind != Kind::Secret || cluster.get(key).and_then(password::generated_for).is_some() {
         return;
     }
-    let now: Timestamp = cluster.timestamp().parse().unwrap_or(Timestamp::UNIX_EPOCH);
+    let now = cluster.now();
     cluster.modify("sandbox", key, |secret| {
         let issue = STANDARD.encode(issue_of(secret).to_string());
         if secret["data"][ISSUE_KEY] != issue {
@@ -44,20 +44,10 @@ pub(super) fn supplied(cluster: &SimCluster, key: &ObjectKey) -> SuppliedCertifi
     }
 }
 
-/// Checks that tsinfra can complete a TLS handshake with a pod. Only mutual TLS fails with an expired certificate.
-pub(super) fn handshake(
-    cluster: &SimCluster,
-    scope: &DatabaseScope,
-    pod: &Value,
-) -> Result<(), String> {
+/// True if an expired certificate fails tsinfra's TLS handshake with a pod. Only mutual TLS does.
+pub(super) fn fails_handshake(cluster: &SimCluster, scope: &DatabaseScope, pod: &Value) -> bool {
     let is_mutual = served::ServedCertificate::of(pod).is_none();
-    let Some(name) = scope.certificates.as_ref().filter(|_| is_mutual) else { return Ok(()) };
+    let Some(name) = scope.certificates.as_ref().filter(|_| is_mutual) else { return false };
     let secret = cluster.get(&ObjectKey::namespaced(Kind::Secret, &scope.namespace, name));
-    let now: Option<Timestamp> = cluster.timestamp().parse().ok();
-    match served::expiry(pod, secret).zip(now) {
-        Some((expiry, now)) if expiry < now => {
-            Err("invalid peer certificate: certificate expired".to_owned())
-        }
-        _ => Ok(()),
-    }
+    served::expiry(pod, secret).is_some_and(|expiry| expiry < cluster.now())
 }

@@ -2,24 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use db_engine::simulated::Simulated;
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tsinfra_model::k8s::fields::path::touches;
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::k8s::fields::{hex, names};
-use tsinfra_model::k8s::object::{ANNOTATION_RESTARTED, Kind, ObjectKey, at};
+use tsinfra_model::k8s::object::{ANNOTATION_RESTARTED, Kind, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Managers, WarningEvent};
 
 use super::backups::state::SimBackups;
 use super::controllers::idle::IdleTracker;
-use super::copy_on_write::CopyOnWrite;
-use super::directory_state::Directories;
+use super::copy_on_write::{CopyOnWrite, SharedMap};
 use super::fault_state::InjectedFaults;
-use super::shared_map::SharedMap;
-use super::values::{put, text};
+use super::values::{is_terminating, put, text, uid};
 
 /// The format version of the saved state. A file with a higher version is refused.
 pub(super) const FORMAT: u32 = 1;
@@ -28,7 +28,7 @@ pub(super) const EPOCH_SECONDS: i64 = 1_767_225_600;
 /// The lifetime of an event, one hour as in Kubernetes.
 const EVENT_TTL_MS: u64 = 3_600_000;
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SimCluster {
     pub format: u32,
     /// The seed for generated UIDs. Each UID is a hash of the seed and a counter.
@@ -90,6 +90,18 @@ pub enum PodStage {
     Stopping,
 }
 
+impl PodStage {
+    /// True if the pod's containers are running.
+    pub(super) fn is_running(self) -> bool {
+        matches!(self, Self::Starting | Self::Ready)
+    }
+
+    /// True if the pod stays in this stage until it is deleted or fails.
+    pub(super) fn is_stable(self) -> bool {
+        matches!(self, Self::Ready | Self::Exited)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SimEvent {
     /// The namespace of the object that the event is about.
@@ -102,29 +114,37 @@ pub struct SimEvent {
 impl SimCluster {
     /// Creates an empty cluster without nodes. The seed determines the sequence of UIDs.
     pub fn empty(seed: u64) -> Self {
-        Self {
-            format: FORMAT,
-            seed,
-            clock_ms: 0,
-            uids: 0,
-            revision: 0,
-            addresses: 0,
-            objects: SharedMap::default(),
-            pods: SharedMap::default(),
-            images: CopyOnWrite::default(),
-            databases: SharedMap::default(),
-            stranded_databases: BTreeMap::new(),
-            events: CopyOnWrite::default(),
-            directories: CopyOnWrite::default(),
-            faults: InjectedFaults::default(),
-            backups: CopyOnWrite::default(),
-            used_bytes: BTreeMap::new(),
-            idle_tracker: IdleTracker::default(),
-        }
+        Self { format: FORMAT, seed, ..Self::default() }
     }
 
     pub fn get(&self, key: &ObjectKey) -> Option<&Value> {
         self.objects.get(key).map(|object| &*object.value)
+    }
+
+    pub(crate) fn node(&self, name: &str) -> Option<&Value> {
+        self.get(&ObjectKey::cluster_scoped(Kind::Node, name))
+    }
+
+    pub(crate) fn volume(&self, name: &str) -> Option<&Value> {
+        self.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name))
+    }
+
+    /// Returns the volume that a PVC is bound to.
+    pub(crate) fn bound_volume(&self, claim: &Value) -> Option<&Value> {
+        self.volume(text(claim, "/spec/volumeName"))
+    }
+
+    pub(super) fn storage_class(&self, claim: &Value) -> Option<&Value> {
+        let name = text(claim, "/spec/storageClassName");
+        self.get(&ObjectKey::cluster_scoped(Kind::StorageClass, name))
+    }
+
+    pub(crate) fn database(&self, namespace: &str, cluster: &str) -> Option<&Simulated> {
+        self.databases.get(&database_key(namespace, cluster))
+    }
+
+    pub(crate) fn pod_stage(&self, pod: &ObjectKey) -> Option<PodStage> {
+        self.pods.get(pod).map(|lifecycle| lifecycle.stage)
     }
 
     /// Returns a snapshot of an object that can be held while the cluster changes.
@@ -138,7 +158,7 @@ impl SimCluster {
     }
 
     /// Returns the keys of the objects of a kind that satisfy a predicate, in order.
-    pub(super) fn keys_where(
+    pub(crate) fn keys_where(
         &self,
         kind: Kind,
         predicate: impl Fn(&ObjectKey, &Value) -> bool,
@@ -169,16 +189,15 @@ impl SimCluster {
     }
 
     pub fn timestamp(&self) -> String {
-        self.timestamp_at(self.clock_ms)
+        self.now().to_string()
     }
 
-    pub(crate) fn timestamp_at(&self, at_ms: u64) -> String {
-        let seconds = EPOCH_SECONDS.saturating_add_unsigned(at_ms / 1000);
-        jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::UNIX_EPOCH).to_string()
+    pub(super) fn now(&self) -> Timestamp {
+        time_at(self.clock_ms)
     }
 
     pub(super) fn seconds_since(&self, time: &str) -> i64 {
-        let then = time.parse().unwrap_or(jiff::Timestamp::UNIX_EPOCH).as_second();
+        let then = time.parse().unwrap_or(Timestamp::UNIX_EPOCH).as_second();
         EPOCH_SECONDS.saturating_add_unsigned(self.clock_ms / 1000).saturating_sub(then)
     }
 
@@ -286,18 +305,26 @@ impl SimCluster {
     }
 }
 
+/// Returns the key of a database cluster in [`SimCluster::databases`].
+pub(super) fn database_key(namespace: &str, cluster: &str) -> String {
+    format!("{namespace}/{cluster}")
+}
+
+/// Converts a reading of the virtual clock to a time, in whole seconds.
+pub(super) fn time_at(clock_ms: u64) -> Timestamp {
+    let seconds = EPOCH_SECONDS.saturating_add_unsigned(clock_ms / 1000);
+    Timestamp::from_second(seconds).unwrap_or(Timestamp::UNIX_EPOCH)
+}
+
+/// Converts a duration to the unit of the virtual clock.
+pub(super) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Returns whether to track an object's field managers. Pods and Leases are exempt: they are never applied, and they
 /// change more often than all other objects together.
 pub(super) fn tracks_managers(key: &ObjectKey) -> bool {
     !matches!(key.kind, Kind::Pod | Kind::Lease)
-}
-
-pub(super) fn is_terminating(value: &Value) -> bool {
-    at(value, "/metadata/deletionTimestamp").is_some()
-}
-
-pub(super) fn uid(value: &Value) -> &str {
-    text(value, "/metadata/uid")
 }
 
 /// Returns the fields that a manager owns by sending this object: all that it sets, except the name.
@@ -328,4 +355,40 @@ pub(super) fn transfer_ownership(manager: &str, old: &Value, new: &mut LiveObjec
     }
     managers.entry(manager.to_owned()).or_default().extend(changed);
     managers.retain(|_, paths| !paths.is_empty());
+}
+
+const LOST_AND_FOUND: &str = "lost+found";
+
+/// The state of directories, keyed by `node:path`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Directories {
+    pub(super) missing: BTreeSet<String>,
+    /// The entries of non-empty directories.
+    #[serde(rename = "filled")]
+    pub(super) entries: BTreeMap<String, BTreeSet<String>>,
+    /// The UID of the PVC that first wrote to each directory or volume. The UID still identifies the data after a different PVC
+    /// is bound to the volume.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) first_claims: BTreeMap<String, String>,
+}
+
+impl Directories {
+    pub fn exists(&self, node: &str, path: &str) -> bool {
+        !self.missing.contains(&location(node, path))
+    }
+
+    /// Returns a directory's first entry other than `lost+found`.
+    pub fn first_entry(&self, node: &str, path: &str) -> Option<&str> {
+        let mut names = self.entries.get(&location(node, path))?.iter().map(String::as_str);
+        names.find(|name| *name != LOST_AND_FOUND)
+    }
+
+    pub(super) fn clear(&mut self, location: &str) {
+        self.entries.remove(location);
+        self.first_claims.remove(location);
+    }
+}
+
+pub(super) fn location(node: &str, path: &str) -> String {
+    format!("{node}:{path}")
 }

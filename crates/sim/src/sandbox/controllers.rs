@@ -3,9 +3,7 @@
 pub(crate) mod idle;
 pub(crate) mod stateful_sets;
 pub(crate) mod budgets;
-pub(crate) mod free_volumes;
 pub(crate) mod volumes;
-pub(crate) mod zones;
 pub(crate) mod occupancy;
 pub(crate) mod scheduler;
 pub(crate) mod jobs;

@@ -1,10 +1,14 @@
 //! Connects simulated pods to simulated databases: runs their processes and routes statements to them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use db_engine::drivers::driver;
-use db_engine::engine::{DiagnosisStep, Engine, Login, Outage, ResponseError, Topology};
+use db_engine::engine::{
+    DiagnosisStep, Engine, Login, Outage, ResponseError, Topology, UNCLEAN_STOP,
+};
 use db_engine::placement::replica_map::ReplicaMap;
+use db_engine::replication::Streams;
 use db_engine::simulated::{
     DatabaseProcess, Load, LoadError, ProcessKind, Simulated, environment, variable,
 };
@@ -12,29 +16,57 @@ use db_engine::statement::{Answer, Statement};
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
+use tsinfra_model::observed::replication::metrics_port;
 use tsinfra_model::observed::{DatabaseScope, DatabaseView, stop_delay};
-use tsinfra_model::plan::identity::{
-    ClaimOwners, {self},
-};
+use tsinfra_model::plan::identity;
+use tsinfra_model::plan::identity::ClaimOwners;
 
-use super::api_server::errors::SimApiError;
-use super::api_server::requests::{
-    pod_claims, {self},
-};
 use super::api_server::selectors::has_labels;
-use super::cluster::{SimCluster, is_terminating};
-use super::controllers::stateful_sets::is_ready;
+use super::api_server::{SimApiError, requests};
+use super::cluster::{SimCluster, database_key};
 use super::directories::claim_data_id;
 use super::fault_state::DatabaseFault;
-use super::values::{
-    list, text, {self},
-};
+use super::values::{at, is_ready, is_terminating, list, pod_claims, text};
+
+/// Why the sandbox cannot serve a query, or a request of a backup or a restore.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SimDataError {
+    #[error("the sandbox was opened read-only")]
+    ReadOnly,
+    #[error("no member is ready")]
+    NoReadyMember,
+    #[error("no member responds")]
+    NoResponse,
+    #[error("the database is not running")]
+    DatabaseStopped,
+    #[error("{pod} is not running")]
+    MemberStopped { pod: String },
+    #[error("the container is not running")]
+    WorkerStopped,
+    #[error("files/{directory} does not exist")]
+    MissingFiles { directory: String },
+    #[error("no response")]
+    ConnectionLost,
+    #[error("request rejected (injected fault)")]
+    InjectedRejection,
+    /// The database is unreachable or rejects the request, or its response is unreadable.
+    #[error("{0}")]
+    Database(String),
+}
+
+impl SimDataError {
+    pub(super) fn database(error: impl Display) -> Self {
+        Self::Database(error.to_string())
+    }
+}
 
 /// Returns the kind of database process in a pod, and its container.
 fn database_container(pod: &Value) -> Option<(ProcessKind, &Value)> {
     list(pod, "/spec/containers").iter().find_map(|container| {
-        let names: Vec<&str> =
-            list(container, "/env").iter().filter_map(|one| one["name"].as_str()).collect();
+        let names: Vec<&str> = list(container, "/env")
+            .iter()
+            .filter_map(|variable| variable["name"].as_str())
+            .collect();
         let has = |name: &str| names.contains(&name);
         Some((ProcessKind::detect(has)?, container))
     })
@@ -55,19 +87,30 @@ fn container_env<'a>(
     })
 }
 
-/// Returns a pod's database key (`namespace/cluster`) and member address. This runs on every tick, so it evaluates only
-/// the variables that it needs.
-pub(super) fn member_address(key: &ObjectKey, pod: &Value) -> Option<(String, String)> {
-    let (kind, container) = database_container(pod)?;
-    let all: Vec<(&str, &str)> = container_env(pod, container).collect();
-    let address = variable(&all, kind.address_variable())?;
-    let label =
-        object::at(pod, "/metadata/labels").and_then(|labels| labels.get(LABEL_CLUSTER)?.as_str());
-    // The pods of another tool get the name that `tsinfra import` gives their cluster.
-    let from_env =
-        || variable(&all, "cluster_name").unwrap_or_else(|| kind.engine().as_str().to_owned());
-    let cluster = label.map_or_else(from_env, str::to_owned);
-    Some((format!("{}/{cluster}", key.namespace.as_deref().unwrap_or_default()), address))
+/// The database member that a pod runs.
+pub(super) struct SimMember {
+    /// The key in [`SimCluster::databases`].
+    pub(super) database: String,
+    pub(super) address: String,
+}
+
+impl SimMember {
+    /// Identifies a pod's member. Runs on every tick, so it evaluates only the variables it needs.
+    pub(super) fn of(key: &ObjectKey, pod: &Value) -> Option<Self> {
+        let (kind, container) = database_container(pod)?;
+        let all: Vec<(&str, &str)> = container_env(pod, container).collect();
+        let address = variable(&all, kind.address_variable())?;
+        // The pods of another tool get the name that `tsinfra import` gives their cluster.
+        let from_env =
+            || variable(&all, "cluster_name").unwrap_or_else(|| kind.engine().as_str().to_owned());
+        let cluster = cluster_label(pod).map_or_else(from_env, str::to_owned);
+        let database = database_key(key.namespace.as_deref().unwrap_or_default(), &cluster);
+        Some(Self { database, address })
+    }
+}
+
+fn cluster_label(object: &Value) -> Option<&str> {
+    at(object, "/metadata/labels")[LABEL_CLUSTER].as_str()
 }
 
 /// Returns a pod's process with its image and environment, but without its data directory.
@@ -120,7 +163,7 @@ fn config_map_env(cluster: &SimCluster, key: &ObjectKey, pod: &Value) -> Vec<(St
 /// Notifies the database that a pod's containers have started.
 pub(super) fn notify_started(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
     let Some(process) = pod_process(pod) else { return };
-    let Some((name, _)) = member_address(key, pod) else { return };
+    let Some(SimMember { database: name, .. }) = SimMember::of(key, pod) else { return };
     let mut process = DatabaseProcess { data: data_identity(cluster, key, pod), ..process };
     process.env.extend(config_map_env(cluster, key, pod));
     let now = cluster.clock_ms;
@@ -159,10 +202,10 @@ fn notify(
     pod: &Value,
     event: fn(&mut Simulated, &str, u64),
 ) {
-    let Some((name, address)) = member_address(key, pod) else { return };
-    let now = cluster.clock_ms;
-    if let Some(sim) = cluster.databases.get_mut(&name) {
-        event(sim, &address, now);
+    if let Some(member) = SimMember::of(key, pod)
+        && let Some(sim) = cluster.databases.get_mut(&member.database)
+    {
+        event(sim, &member.address, cluster.clock_ms);
     }
 }
 
@@ -170,21 +213,21 @@ fn notify(
 pub(super) fn is_in_pre_stop(cluster: &SimCluster, key: &ObjectKey, pod: &Value) -> bool {
     let Some((kind, _)) = database_container(pod) else { return false };
     let delay = stop_delay(driver(kind.engine()), pod);
-    member_address(key, pod).is_some_and(|(name, address)| {
-        let sim = cluster.databases.get(&name);
+    SimMember::of(key, pod).is_some_and(|SimMember { database, address }| {
+        let sim = cluster.databases.get(&database);
         sim.is_some_and(|sim| sim.needs_dns_name(&address, delay, cluster.clock_ms))
     })
 }
 
 /// Returns whether a pod passes its readiness probe. A pod without a database process always does.
 pub(super) fn is_responding(cluster: &SimCluster, key: &ObjectKey, pod: &Value) -> bool {
-    let Some((name, address)) = member_address(key, pod) else { return true };
-    let sim = cluster.databases.get(&name);
+    let Some(SimMember { database, address }) = SimMember::of(key, pod) else { return true };
+    let sim = cluster.databases.get(&database);
     sim.is_some_and(|sim| sim.is_ready(&address, cluster.clock_ms))
 }
 
 /// Queries a database's topology, trying its ready pods in order.
-pub(super) fn view(cluster: &SimCluster, scope: &DatabaseScope) -> DatabaseView {
+pub(crate) fn view(cluster: &SimCluster, scope: &DatabaseScope) -> DatabaseView {
     let mut last_outage: Option<Outage> = None;
     for (key, pod) in queryable_pods(cluster, scope) {
         match query_topology(cluster, scope, key, pod) {
@@ -204,10 +247,12 @@ fn query_topology(
     let engine = driver(scope.engine);
     let no_response =
         || Outage::timeout(format!("{} does not respond on port {}", key.name, scope.port));
-    let (name, address) = member_address(key, pod).ok_or_else(no_response)?;
-    super::certificates::handshake(cluster, scope, pod)
-        .map_err(|why| format!("{}: {why}", key.name))?;
-    let is_password_set = cluster.databases.get(&name).is_some_and(|sim| sim.password().is_some());
+    let member = SimMember::of(key, pod).ok_or_else(no_response)?;
+    if super::certificates::fails_handshake(cluster, scope, pod) {
+        return Err(format!("{}: invalid peer certificate: certificate expired", key.name).into());
+    }
+    let sim = cluster.databases.get(&member.database);
+    let is_password_set = sim.is_some_and(|sim| sim.password().is_some());
     // The sandbox assumes that a Secret exists, unless tsinfra is to generate it.
     let exists = |name: &String| {
         cluster.get(&ObjectKey::namespaced(Kind::Secret, &scope.namespace, name)).is_some()
@@ -218,7 +263,7 @@ fn query_topology(
         return Err(format!("{} rejected the default password", key.name).into());
     }
     let query = |statements: &[Statement]| {
-        run_statements(cluster, (engine, &name), &address, statements).ok_or_else(no_response)
+        run_statements(cluster, engine, &member, statements).ok_or_else(no_response)
     };
     let unreadable_outage = |why: ResponseError| Outage {
         message: format!("{}: {why}", key.name),
@@ -229,26 +274,25 @@ fn query_topology(
         .map_err(unreadable_outage)?;
     let details = query(&engine.detail_statements(&topology))?;
     let mut topology = engine.read_details(&details, topology).map_err(unreadable_outage)?;
-    let sim = cluster.databases.get(&name).filter(|_| scope.credentials.is_some());
-    if sim.is_some_and(Simulated::has_default_password) {
+    if scope.credentials.is_some() && sim.is_some_and(Simulated::has_default_password) {
         topology.login = Login::VendorDefault;
     }
     Ok(DatabaseView::Available(topology))
 }
 
-/// Sends statements to the member at `address` and returns the responses, or `None` if any gets no response.
+/// Sends statements to a member and returns the responses, or `None` if any gets no response.
 fn run_statements(
     cluster: &SimCluster,
-    (engine, name): (&dyn Engine, &str),
-    address: &str,
+    engine: &dyn Engine,
+    member: &SimMember,
     statements: &[Statement],
 ) -> Option<Vec<Answer>> {
-    let fault = cluster.faults.database_fault(name, cluster.clock_ms);
+    let fault = cluster.faults.database_fault(&member.database, cluster.clock_ms);
     // A query can mutate the simulator, but an observation must not change the cluster.
-    let mut sim = cluster.databases.get(name)?.clone();
+    let mut sim = cluster.databases.get(&member.database)?.clone();
     let mut responses = Vec::new();
     for statement in statements {
-        let response = sim.answer(address, statement, cluster.clock_ms)?;
+        let response = sim.answer(&member.address, statement, cluster.clock_ms)?;
         responses.push(if let Some(fault) = fault {
             fault.alter_response(response)?
         } else {
@@ -264,26 +308,18 @@ fn run_statements(
     Some(responses)
 }
 
-/// Sends a query to the first pod that responds.
+/// Sends queries to the first pod that responds to all of them.
 pub(super) fn query(
     cluster: &SimCluster,
     scope: &DatabaseScope,
     only_pod: Option<&str>,
-    statement: &Statement,
-) -> Result<Answer, String> {
-    let mut pods = queryable_pods(cluster, scope)
-        .filter(|(key, _)| only_pod.is_none_or(|name| key.name == name));
-    let answer = pods.find_map(|(key, pod)| {
-        let (name, address) = member_address(key, pod)?;
-        run_statements(
-            cluster,
-            (driver(scope.engine), &name),
-            &address,
-            std::slice::from_ref(statement),
-        )?
-        .pop()
-    });
-    answer.ok_or_else(|| "no member responds".to_owned())
+    statements: &[Statement],
+) -> Result<Vec<Answer>, SimDataError> {
+    queryable_pods(cluster, scope)
+        .filter(|(key, _)| only_pod.is_none_or(|name| key.name == name))
+        .filter_map(|(key, pod)| SimMember::of(key, pod))
+        .find_map(|member| run_statements(cluster, driver(scope.engine), &member, statements))
+        .ok_or(SimDataError::NoResponse)
 }
 
 /// Queries the replica placement of a database with a known topology, through the first pod that responds.
@@ -291,14 +327,10 @@ pub(super) fn query_replica_map(
     cluster: &SimCluster,
     scope: &DatabaseScope,
     topology: &Topology,
-) -> Result<ReplicaMap, String> {
+) -> Result<ReplicaMap, SimDataError> {
     let engine = driver(scope.engine);
-    let responses = queryable_pods(cluster, scope).find_map(|(key, pod)| {
-        let (name, address) = member_address(key, pod)?;
-        run_statements(cluster, (engine, &name), &address, &engine.replica_map_statements(topology))
-    });
-    let responses = responses.ok_or_else(|| "no member responds".to_owned())?;
-    engine.read_replica_map(&responses, topology).map_err(|unreadable| unreadable.to_string())
+    let responses = query(cluster, scope, None, &engine.replica_map_statements(topology))?;
+    engine.read_replica_map(&responses, topology).map_err(SimDataError::database)
 }
 
 /// Returns why a decommissioning member is not draining, if the database reports a reason.
@@ -308,14 +340,13 @@ pub(super) fn drain_blocker(
     id: i64,
 ) -> Option<String> {
     let engine = driver(scope.engine);
-    let reachable = queryable_pods(cluster, scope).find_map(|(key, pod)| member_address(key, pod));
-    let (name, address) = reachable?;
+    let member = queryable_pods(cluster, scope).find_map(|(key, pod)| SimMember::of(key, pod))?;
     let mut responses = Vec::new();
     loop {
         match engine.diagnose_drain(id, &responses) {
             DiagnosisStep::Done(why) => return why,
             DiagnosisStep::Query(statement) => {
-                responses.extend(run_statements(cluster, (engine, &name), &address, &[statement])?);
+                responses.extend(run_statements(cluster, engine, &member, &[statement])?);
             }
         }
     }
@@ -344,11 +375,10 @@ pub(super) fn execute(
 ) -> Result<(), SimApiError> {
     let no_recipient =
         || SimApiError::Invalid("no other member is ready to receive the statement".to_owned());
-    let mut pods = queryable_pods(cluster, scope)
-        .filter(|(key, _)| statement.recipient.includes(&key.name, &member.name));
-    let found = pods.find_map(|(key, pod)| member_address(key, pod));
-    drop(pods);
-    let (name, address) = found.ok_or_else(no_recipient)?;
+    let SimMember { database: name, address } = queryable_pods(cluster, scope)
+        .filter(|(key, _)| statement.recipient.includes(&key.name, &member.name))
+        .find_map(|(key, pod)| SimMember::of(key, pod))
+        .ok_or_else(no_recipient)?;
     let now = cluster.clock_ms;
     let fault = cluster.faults.database_fault(&name, now);
     let no_response =
@@ -381,11 +411,12 @@ pub(super) fn execute(
 pub(super) fn identify(
     cluster: &mut SimCluster,
     stack: &str,
-    (scope, known): (&DatabaseScope, &str),
+    scope: &DatabaseScope,
+    known_id: &str,
     claims: &ClaimOwners,
 ) -> Result<(), SimApiError> {
     let DatabaseView::Available(topology) = view(cluster, scope) else { return Ok(()) };
-    for (key, ids) in identity::annotations_by_claim(&topology, known, claims) {
+    for (key, ids) in identity::annotations_by_claim(&topology, known_id, claims) {
         if cluster.get(key).is_some() {
             requests::patch_with(cluster, key, |live| {
                 identity::annotate_patch(key, live, stack, &ids)
@@ -403,7 +434,7 @@ fn queryable_pods<'a>(
     let selector = json!(scope.labels);
     let responds_early = driver(scope.engine).info().responds_before_ready;
     cluster.with_prefix(scope.pod_prefix()).filter(move |(_, pod)| {
-        has_labels(values::at(pod, "/metadata/labels"), &selector)
+        has_labels(at(pod, "/metadata/labels"), &selector)
             && (is_ready(pod) || responds_early && !is_terminating(pod))
             && scope.has_query_port(pod)
     })
@@ -418,16 +449,14 @@ pub(super) fn drop_deleted_databases(cluster: &mut SimCluster) {
     let (mut remaining, mut rebound) = (BTreeSet::<String>::new(), BTreeSet::new());
     for kind in [Kind::Pod, Kind::PersistentVolumeClaim] {
         for (key, value) in cluster.of_kind(kind) {
-            let label = object::at(value, "/metadata/labels")
-                .and_then(|all| all.get(LABEL_CLUSTER)?.as_str());
-            if let Some(name) = label {
-                let name = format!("{}/{name}", key.namespace.as_deref().unwrap_or_default());
+            if let Some(name) = cluster_label(value) {
+                let name = database_key(key.namespace.as_deref().unwrap_or_default(), name);
                 rebound.extend(
                     object::annotation(value, object::ANNOTATION_REBOUND).map(|_| name.clone()),
                 );
                 remaining.insert(name);
-            } else if let Some((name, _)) = member_address(key, value) {
-                remaining.insert(name);
+            } else if let Some(member) = SimMember::of(key, value) {
+                remaining.insert(member.database);
             }
         }
     }
@@ -445,4 +474,43 @@ pub(super) fn drop_deleted_databases(cluster: &mut SimCluster) {
             cluster.stranded_databases.insert(name, database);
         }
     }
+}
+
+/// Returns the replication gauges of the pods that serve metrics.
+pub(super) fn metrics(
+    cluster: &SimCluster,
+    database: &DatabaseScope,
+    pods: &BTreeSet<ObjectKey>,
+) -> BTreeMap<ObjectKey, Result<Streams, String>> {
+    let has_metrics_port = |key: &&ObjectKey| {
+        cluster.objects.get(*key).and_then(|pod| metrics_port(database, pod)).is_some()
+    };
+    let pods: Vec<&ObjectKey> = pods.iter().filter(has_metrics_port).collect();
+    let sim = cluster.database(&database.namespace, &database.cluster);
+    let (Some(sim), Some(engine)) =
+        (sim.and_then(|sim| sim.replicating()), driver(database.engine).info().replication)
+    else {
+        return BTreeMap::new();
+    };
+    let pages = sim.metrics_pages(&pods.iter().map(|key| key.name.as_str()).collect());
+    let read = |key: &ObjectKey| {
+        let page = pages.get(&key.name).ok_or_else(|| "connection refused".to_owned());
+        page.map(|page| engine.read_metrics(page))
+    };
+    pods.into_iter().map(|key| (key.clone(), read(key))).collect()
+}
+
+/// Returns the termination message of a pod's init container, if that container finds the marker of an unclean stop on
+/// the volume.
+pub(super) fn unclean_stop_message(
+    cluster: &SimCluster,
+    key: &ObjectKey,
+    pod: &Value,
+) -> Option<String> {
+    let args =
+        list(pod, "/spec/initContainers").iter().flat_map(|container| list(container, "/command"));
+    args.filter_map(Value::as_str).find(|arg| arg.contains(UNCLEAN_STOP))?;
+    let SimMember { database, address } = SimMember::of(key, pod)?;
+    let stops = cluster.databases.get(&database)?.replicating()?.unclean_stops(&address);
+    (stops > 0).then(|| format!("{UNCLEAN_STOP}: number {stops}"))
 }

@@ -2,13 +2,28 @@
 //! empty.
 
 use serde_json::Value;
-use tsinfra_model::k8s::object::{Kind, LABEL_TASK, ObjectKey};
+use tsinfra_model::k8s::object::{LABEL_TASK, ObjectKey};
 use tsinfra_model::plan::actions::job::TASK_SCRUB;
 
-use super::api_server::requests::pod_claims;
-use super::cluster::SimCluster;
-use super::directory_state::location;
-use super::values::{at, list, text};
+use super::cluster::{SimCluster, location};
+use super::values::{label, list, node_name, pod_claims, text, uid};
+
+/// Why a pod cannot use a directory. The messages are the kubelet's and the helper script's.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DirectoryError {
+    #[error(
+        "MountVolume.SetUp failed for volume \"{volume}\" : hostPath type check failed: {path} is \
+         not a directory"
+    )]
+    MissingHostPath { volume: String, path: String },
+    #[error(
+        "MountVolume.NewMounter initialization failed for volume \"{volume}\" : path \"{path}\" \
+         does not exist"
+    )]
+    MissingLocalPath { volume: String, path: String },
+    #[error("it is not empty: it holds {entry}")]
+    NotEmpty { entry: String },
+}
 
 impl SimCluster {
     pub fn delete_directory(&mut self, node: &str, path: &str) {
@@ -30,8 +45,12 @@ impl SimCluster {
 
 /// Mounts a pod's directories, or returns the kubelet's error message (`hostpath_type_check` and `local` in
 /// `pkg/volume`, Kubernetes 1.36).
-pub(super) fn mount(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) -> Result<(), String> {
-    let node = text(pod, "/spec/nodeName");
+pub(super) fn mount(
+    cluster: &mut SimCluster,
+    key: &ObjectKey,
+    pod: &Value,
+) -> Result<(), DirectoryError> {
+    let node = node_name(pod);
     for volume in list(pod, "/spec/volumes") {
         let (path, kind) = (text(volume, "/hostPath/path"), text(volume, "/hostPath/type"));
         if path.is_empty() || cluster.directories.exists(node, path) {
@@ -40,19 +59,13 @@ pub(super) fn mount(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) -> R
         if kind == "DirectoryOrCreate" {
             cluster.clear_directory(node, path);
         } else {
-            return Err(format!(
-                "MountVolume.SetUp failed for volume \"{}\" : hostPath type check failed: {path} is \
-                 not a directory",
-                text(volume, "/name")
-            ));
+            let volume = text(volume, "/name").to_owned();
+            return Err(DirectoryError::MissingHostPath { volume, path: path.to_owned() });
         }
     }
     for (volume, path) in local_volumes(cluster, key, pod) {
         if !cluster.directories.exists(node, &path) {
-            return Err(format!(
-                "MountVolume.NewMounter initialization failed for volume \"{volume}\" : path \
-                 \"{path}\" does not exist"
-            ));
+            return Err(DirectoryError::MissingLocalPath { volume, path });
         }
     }
     Ok(())
@@ -60,7 +73,7 @@ pub(super) fn mount(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) -> R
 
 /// Records that a pod's containers have started writing to its volumes.
 pub(super) fn mark_written(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
-    let node = text(pod, "/spec/nodeName");
+    let node = node_name(pod);
     for (_, path) in local_volumes(cluster, key, pod) {
         if cluster.directories.first_entry(node, &path).is_none() {
             cluster.add_directory_entry(node, &path, "data");
@@ -82,30 +95,28 @@ pub(super) fn claim_data_id(
     claim: &ObjectKey,
 ) -> Option<String> {
     let first = cluster.directories.first_claims.get(&data_location(cluster, pod, claim)?).cloned();
-    first.or_else(|| Some(text(cluster.get(claim)?, "/metadata/uid").to_owned()))
+    first.or_else(|| Some(uid(cluster.get(claim)?).to_owned()))
 }
 
 /// Returns the location of a PVC's data: a directory on the pod's node, or a volume's UID.
 fn data_location(cluster: &SimCluster, pod: &Value, claim: &ObjectKey) -> Option<String> {
     if let Some((_, path)) = local_volume(cluster, claim) {
-        return Some(location(text(pod, "/spec/nodeName"), &path));
+        return Some(location(node_name(pod), &path));
     }
-    let name = text(cluster.get(claim)?, "/spec/volumeName");
-    let volume = cluster.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name))?;
-    Some(text(volume, "/metadata/uid").to_owned())
+    Some(uid(cluster.bound_volume(cluster.get(claim)?)?).to_owned())
 }
 
 /// Runs a helper pod's task: wipes or checks its host directories. The error is the container's termination message.
-pub(super) fn run_helper_task(cluster: &mut SimCluster, pod: &Value) -> Result<(), String> {
-    let node = text(pod, "/spec/nodeName");
-    let wipes = at(pod, "/metadata/labels").get(LABEL_TASK) == Some(&TASK_SCRUB.into());
+pub(super) fn run_helper_task(cluster: &mut SimCluster, pod: &Value) -> Result<(), DirectoryError> {
+    let node = node_name(pod);
+    let wipes = label(pod, LABEL_TASK) == TASK_SCRUB;
     let mounted = list(pod, "/spec/volumes").iter().map(|volume| text(volume, "/hostPath/path"));
     for path in mounted.filter(|path| !path.is_empty()) {
         if wipes {
             cluster.clear_directory(node, path);
         }
         if let Some(first) = cluster.directories.first_entry(node, path) {
-            return Err(format!("it is not empty: it holds {first}"));
+            return Err(DirectoryError::NotEmpty { entry: first.to_owned() });
         }
     }
     Ok(())
@@ -118,7 +129,7 @@ fn local_volumes(cluster: &SimCluster, key: &ObjectKey, pod: &Value) -> Vec<(Str
 
 fn local_volume(cluster: &SimCluster, claim: &ObjectKey) -> Option<(String, String)> {
     let name = text(cluster.get(claim)?, "/spec/volumeName");
-    let volume = cluster.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name))?;
+    let volume = cluster.volume(name)?;
     let path = text(volume, "/spec/local/path").trim_end_matches('/');
     (!path.is_empty()).then(|| (name.to_owned(), path.to_owned()))
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tsinfra_model::k8s::object::ObjectKey;
 
-use super::values::text;
+use super::values::node_name;
 
 /// The injected faults, each with its virtual end time in milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,7 +78,7 @@ impl InjectedFaults {
     /// Returns whether a fault prevents a pod from starting.
     pub(super) fn blocks_start(&self, key: &ObjectKey, pod: &Value, now: u64) -> bool {
         self.crashing.get(key).is_some_and(|until| now < *until)
-            || self.is_unreachable(text(pod, "/spec/nodeName"), now)
+            || self.is_unreachable(node_name(pod), now)
     }
 }
 

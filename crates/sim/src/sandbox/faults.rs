@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 
-use super::cluster::SimCluster;
+use super::cluster::{SimCluster, millis};
 use super::controllers::nodes;
 use super::databases;
+use super::databases::SimMember;
 use super::fault_state::{DatabaseFault, FaultTarget, InjectedFaults};
-use super::values::text;
+use super::values::node_name;
 
 impl SimCluster {
-    fn end_time_ms(&self, duration: Duration) -> u64 {
-        self.clock_ms.saturating_add(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+    pub(super) fn end_time_ms(&self, duration: Duration) -> u64 {
+        self.clock_ms.saturating_add(millis(duration))
     }
 
     /// Makes a pod's containers crash now, and on every start during `duration`.
@@ -48,8 +49,8 @@ impl SimCluster {
 
     /// Makes a member's replicas miss some rows, although no lag and no unclean stop shows it.
     pub fn lose_batch(&mut self, pod: &ObjectKey) {
-        let of_pod = self.get(pod).and_then(|live| databases::member_address(pod, live));
-        if let Some(database) = of_pod.and_then(|(name, _)| self.databases.get_mut(&name)) {
+        let of_pod = self.get(pod).and_then(|live| SimMember::of(pod, live));
+        if let Some(database) = of_pod.and_then(|member| self.databases.get_mut(&member.database)) {
             database.lose_batch(&pod.name);
         }
     }
@@ -59,10 +60,8 @@ impl SimCluster {
         let until = self.end_time_ms(duration);
         self.faults.unreachable_nodes.insert(node.to_owned(), until);
         nodes::set_node_ready(self, node, false);
-        for pod in self.keys_of(Kind::Pod) {
-            if self.get(&pod).is_some_and(|pod| text(pod, "/spec/nodeName") == node) {
-                self.kill_pod(&pod);
-            }
+        for pod in self.keys_where(Kind::Pod, |_, pod| node_name(pod) == node) {
+            self.kill_pod(&pod);
         }
     }
 
@@ -108,30 +107,21 @@ impl SimCluster {
 
     /// Returns the active faults, with remaining durations instead of end times.
     pub fn remaining_faults(&self) -> InjectedFaults {
-        let now = self.clock_ms;
-        let remaining = |until: u64| until.saturating_sub(now);
+        let shorten = |until: &mut u64| {
+            *until = until.saturating_sub(self.clock_ms);
+            *until > 0
+        };
+        let mut faults = self.faults.clone();
         let InjectedFaults { crashing, unreachable_nodes, storage_stalls, undeletable, databases } =
-            &self.faults;
-        let crashing = crashing.iter().filter(|(_, until)| **until > now);
-        let undeletable = undeletable.iter().filter(|(_, (_, until))| *until > now);
-        let databases = databases.iter().filter(|(_, (_, until))| *until > now);
-        InjectedFaults {
-            crashing: crashing.map(|(pod, until)| (pod.clone(), remaining(*until))).collect(),
-            // Keep expired outages, because those nodes have yet to be marked Ready.
-            unreachable_nodes: unreachable_nodes
-                .iter()
-                .map(|(node, until)| (node.clone(), remaining(*until)))
-                .collect(),
-            storage_stalls: remaining(*storage_stalls),
-            undeletable: undeletable
-                .map(|(volume, (message, until))| {
-                    (volume.clone(), (message.clone(), remaining(*until)))
-                })
-                .collect(),
-            databases: databases
-                .map(|(name, (fault, until))| (name.clone(), (*fault, remaining(*until))))
-                .collect(),
+            &mut faults;
+        crashing.retain(|_, until| shorten(until));
+        undeletable.retain(|_, (_, until)| shorten(until));
+        databases.retain(|_, (_, until)| shorten(until));
+        // Keep expired outages, because those nodes have yet to be marked Ready.
+        for until in unreachable_nodes.values_mut().chain([storage_stalls]) {
+            shorten(until);
         }
+        faults
     }
 
     pub(super) fn clear_fault(&mut self, target: &FaultTarget) {
@@ -145,8 +135,12 @@ impl SimCluster {
                     self.clear_fault(&FaultTarget::Node(node));
                 }
             }
-            FaultTarget::Member(pod) => drop(self.faults.crashing.remove(pod)),
-            FaultTarget::Database(database) => drop(self.faults.databases.remove(database)),
+            FaultTarget::Member(pod) => {
+                self.faults.crashing.remove(pod);
+            }
+            FaultTarget::Database(database) => {
+                self.faults.databases.remove(database);
+            }
             FaultTarget::Repository => self.backups.is_unreachable = false,
             FaultTarget::RepositoryData => self.backups.is_corrupt = false,
         }

@@ -9,11 +9,11 @@ use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, FIELD_MANAGER, Kind, ObjectKey};
 use tsinfra_model::observed::{DatabaseScope, DatabaseView, Observed, ReplicaMapView};
 
-use super::cluster::{PodLifecycle, PodStage, SimCluster};
-use super::controllers::stateful_sets::is_ready;
+use super::cluster::{PodLifecycle, PodStage, SimCluster, database_key};
+use super::controllers::nodes;
 use super::databases;
 use super::fault_state::DatabaseFault;
-use super::values::{list, text};
+use super::values::{is_ready, node_name};
 
 /// How long a copied cluster is assumed to have been running, in milliseconds. The value exceeds the time that a database takes
 /// to report a started member as running.
@@ -69,17 +69,16 @@ impl SimCluster {
             cluster.restore_pod_lifecycle(&pod);
         }
         for scope in databases {
-            let name = format!("{}/{}", scope.namespace, scope.cluster);
+            let name = database_key(&scope.namespace, &scope.cluster);
             match observed.databases.get(&scope.cluster) {
                 Some(DatabaseView::Available(topology)) => {
                     let now = cluster.clock_ms;
                     if let Some(database) = cluster.databases.get_mut(&name) {
                         database.adopt_topology(topology, now);
                         let replica_map = observed.replica_maps.get(&scope.cluster);
-                        replica_map
-                            .and_then(ReplicaMapView::available)
-                            .into_iter()
-                            .for_each(|replicas| database.adopt_replicas(replicas));
+                        if let Some(replicas) = replica_map.and_then(ReplicaMapView::available) {
+                            database.adopt_replicas(replicas);
+                        }
                     }
                 }
                 Some(DatabaseView::Unreachable { .. }) => {
@@ -112,7 +111,7 @@ impl SimCluster {
                     member.id = id;
                 }
             }
-            let name = format!("{}/{}", scope.namespace, scope.cluster);
+            let name = database_key(&scope.namespace, &scope.cluster);
             let mut database = self.databases.get(&name)?.clone();
             database.adopt_topology(&topology, now);
             topology.members.keys().for_each(|address| database.dns_removed(address, now));
@@ -128,7 +127,7 @@ impl SimCluster {
     fn start_copied_pods(&mut self) {
         let mut scheduled: Vec<(bool, ObjectKey)> = Vec::new();
         for (key, pod) in self.of_kind(Kind::Pod) {
-            if !text(pod, "/spec/nodeName").is_empty() {
+            if !node_name(pod).is_empty() {
                 scheduled.push((databases::serves_clients(pod), key.clone()));
             }
         }
@@ -146,15 +145,11 @@ impl SimCluster {
     fn restore_pod_lifecycle(&mut self, key: &ObjectKey) {
         let Some(live) = self.get_shared(key) else { return };
         let pod = &live.value;
-        let node = text(pod, "/spec/nodeName").to_owned();
-        if node.is_empty() {
+        if node_name(pod).is_empty() {
             return;
         }
         let stage = if is_ready(pod) { PodStage::Ready } else { PodStage::Initializing };
         self.pods.insert(key.clone(), PodLifecycle { stage, since_ms: self.clock_ms });
-        let pointers = ["/spec/initContainers", "/spec/containers"];
-        let containers = pointers.into_iter().flat_map(|pointer| list(pod, pointer));
-        let images = containers.map(|container| text(container, "/image").to_owned());
-        self.images.entry(node).or_default().extend(images);
+        nodes::store_images(self, pod);
     }
 }

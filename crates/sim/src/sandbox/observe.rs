@@ -1,6 +1,5 @@
 //! Observation of the simulated cluster.
 
-use jiff::Timestamp;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::usage::VolumeUsage;
@@ -9,10 +8,10 @@ use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::world::ReadError;
 
 use super::api_server::selectors::has_labels;
-use super::cluster::{SimCluster, SimEvent};
+use super::cluster::{SimCluster, SimEvent, time_at};
+use super::databases;
 use super::values::at;
 use super::views::ViewCache;
-use super::{databases, replication};
 
 pub(super) fn observe(
     cluster: &SimCluster,
@@ -39,7 +38,7 @@ pub(super) fn observe(
         add_object(cluster, key, &mut observed);
     }
     if observed.of_kind(Kind::Secret).next().is_some() {
-        let now = cluster.timestamp().parse().unwrap_or(Timestamp::UNIX_EPOCH);
+        let now = cluster.now();
         observed.expiring = certificates::due_for_renewal(&observed.objects, now);
         observed.expired = certificates::served::expired_pods(&observed.objects, now);
     }
@@ -61,11 +60,12 @@ pub(super) fn observe(
         observed.databases.insert(database.cluster.clone(), views.view(cluster, database));
     }
     for (database, topology) in &scope.replica_maps {
-        let replica_map = databases::query_replica_map(cluster, database, topology);
+        let replica_map = databases::query_replica_map(cluster, database, topology)
+            .map_err(|error| error.to_string());
         observed.replica_maps.insert(database.cluster.clone(), replica_map.into());
     }
     for (database, pods) in &scope.metrics {
-        observed.metrics.extend(replication::metrics(cluster, database, pods));
+        observed.metrics.extend(databases::metrics(cluster, database, pods));
     }
     for claim in scope.mounts.keys() {
         let capacity =
@@ -103,6 +103,6 @@ fn add_object(cluster: &SimCluster, key: &ObjectKey, observed: &mut Observed) {
 
 fn events(cluster: &SimCluster, namespace: &str) -> Vec<WarningEvent> {
     let in_namespace = cluster.events.iter().rev().filter(|event| event.namespace == namespace);
-    let at = |event: &SimEvent| cluster.timestamp_at(event.at_ms);
+    let at = |event: &SimEvent| time_at(event.at_ms).to_string();
     in_namespace.map(|event| WarningEvent { at: at(event), ..event.note.clone() }).collect()
 }

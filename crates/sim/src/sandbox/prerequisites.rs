@@ -3,19 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use tsinfra_model::k8s::object::{Kind, Labels, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, Labels, ObjectKey};
 use tsinfra_model::stack::{Pool, Spread, Stack, TierKind};
 use tsinfra_planning::desired::storage::policy;
 
 use super::api_server::requests;
 use super::api_server::selectors::has_labels;
 use super::cluster::SimCluster;
-use super::controllers::nodes::{NODE_CPUS, NODE_MAX_PODS, NODE_MEMORY_GIB, add_node};
-use super::controllers::{volumes, zones};
-use super::values::at;
+use super::controllers::nodes::{NODE_CPUS, NODE_MAX_PODS, NODE_MEMORY_GIB, add_node, zone_of};
+use super::controllers::volumes;
+use super::values::{at, put};
 
 /// The minimum number of nodes to provide for each node selector, so that three members can run on separate nodes.
 const MIN_NODES: usize = 3;
+
+const ZONES: [&str; 3] = ["zone-a", "zone-b", "zone-c"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Prerequisites {
@@ -168,14 +170,14 @@ pub(super) fn add_missing(cluster: &mut SimCluster, prerequisites: &Prerequisite
     if prerequisites.has_zones {
         let named =
             prerequisites.nodes.keys().map(|name| ObjectKey::cluster_scoped(Kind::Node, name));
-        zones::assign(cluster, &named.collect::<Vec<_>>());
+        assign_zones(cluster, &named.collect::<Vec<_>>());
         // Each group spans all zones, so the group without labels comes last.
         let groups: BTreeSet<&Labels> =
             prerequisites.node_groups.iter().map(|group| &group.0).collect();
         for labels in groups.into_iter().rev().map(|labels| json!(labels)).chain([json!({})]) {
             let is_in_group =
                 |_: &ObjectKey, node: &Value| has_labels(at(node, "/metadata/labels"), &labels);
-            zones::assign(cluster, &cluster.keys_where(Kind::Node, is_in_group));
+            assign_zones(cluster, &cluster.keys_where(Kind::Node, is_in_group));
         }
     }
     for (name, policy) in &prerequisites.classes {
@@ -208,7 +210,7 @@ fn label_nodes(cluster: &mut SimCluster, labels: &Labels, at_least: usize) {
     // A hostname selector matches a single node, which was already created by name.
     while missing > 0 && !labels.contains_key("kubernetes.io/hostname") {
         let name = format!("worker-{number}");
-        if cluster.get(&ObjectKey::cluster_scoped(Kind::Node, name.as_str())).is_none() {
+        if cluster.node(&name).is_none() {
             add_node(cluster, &name, labels);
             missing -= 1;
         }
@@ -259,4 +261,23 @@ fn add_shared_claim(cluster: &mut SimCluster, claim: &ObjectKey) {
     }
     volumes::reconcile_volumes(cluster);
     volumes::reconcile_claims(cluster);
+}
+
+/// Puts each of these nodes that has no zone into the zone with the fewest of them.
+fn assign_zones(cluster: &mut SimCluster, nodes: &[ObjectKey]) {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    let mut unlabeled = Vec::new();
+    for node in nodes {
+        match zone_of(cluster, &node.name) {
+            Some(zone) => *counts.entry(zone).or_default() += 1,
+            None => unlabeled.push(node),
+        }
+    }
+    for node in unlabeled {
+        let zone = ZONES.into_iter().min_by_key(|zone| counts.get(*zone)).unwrap_or_default();
+        *counts.entry(zone.to_owned()).or_default() += 1;
+        cluster.modify("sandbox", node, |node| {
+            put(node, &["metadata", "labels", LABEL_ZONE], json!(zone))
+        });
+    }
 }

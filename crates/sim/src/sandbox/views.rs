@@ -10,9 +10,9 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{DatabaseScope, DatabaseView, LiveObject};
 
 use super::cluster::SimCluster;
+use super::copy_on_write::SharedMap;
 use super::databases;
 use super::fault_state::InjectedFaults;
-use super::shared_map::SharedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct ViewCache(RefCell<Option<CachedViews>>);
@@ -25,7 +25,7 @@ struct CachedViews {
     objects: SharedMap<ObjectKey, Arc<LiveObject>>,
     revision: u64,
     databases: SharedMap<String, Simulated>,
-    trouble: InjectedFaults,
+    faults: InjectedFaults,
     /// The query and its cached result for each database, by cluster name.
     cached: BTreeMap<String, (DatabaseScope, DatabaseView)>,
 }
@@ -37,7 +37,7 @@ impl CachedViews {
             objects: cluster.objects.clone(),
             revision: cluster.revision,
             databases: cluster.databases.clone(),
-            trouble: cluster.faults.clone(),
+            faults: cluster.faults.clone(),
             cached: BTreeMap::new(),
         }
     }
@@ -49,26 +49,20 @@ impl CachedViews {
         self.clock_ms == cluster.clock_ms
             && pods_are_unchanged
             && self.databases.ptr_eq(&cluster.databases)
-            && self.trouble == cluster.faults
+            && self.faults == cluster.faults
     }
 }
 
 impl ViewCache {
     pub(super) fn view(&self, cluster: &SimCluster, scope: &DatabaseScope) -> DatabaseView {
         let mut cache = self.0.borrow_mut();
-        if !cache.as_ref().is_some_and(|cache| cache.is_current(cluster)) {
-            *cache = Some(CachedViews::new(cluster));
-        }
-        let cached = cache.as_ref().and_then(|cache| {
-            cache.cached.get(&scope.cluster).filter(|(cached_scope, _)| cached_scope == scope)
-        });
-        if let Some((_, view)) = cached {
+        cache.take_if(|cache| !cache.is_current(cluster));
+        let cached = &mut cache.get_or_insert_with(|| CachedViews::new(cluster)).cached;
+        if let Some((_, view)) = cached.get(&scope.cluster).filter(|(known, _)| known == scope) {
             return view.clone();
         }
         let view = databases::view(cluster, scope);
-        if let Some(cache) = cache.as_mut() {
-            cache.cached.insert(scope.cluster.clone(), (scope.clone(), view.clone()));
-        }
+        cached.insert(scope.cluster.clone(), (scope.clone(), view.clone()));
         view
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::sandbox::{DatabaseFault, SimCluster};
+use crate::sandbox::SimCluster;
 
 /// A fault that is injected at one write request of a run. A request that may change something is also called an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -172,15 +172,6 @@ impl Fault {
                 | Self::RecordDeleted
                 | Self::AnotherDatabase
         )
-    }
-
-    pub(crate) fn database_mode(self) -> Option<DatabaseFault> {
-        match self {
-            Self::DatabaseSilent => Some(DatabaseFault::Unresponsive),
-            Self::DatabaseRefuses => Some(DatabaseFault::Rejecting),
-            Self::DatabaseEmpty => Some(DatabaseFault::Empty),
-            _ => None,
-        }
     }
 }
 

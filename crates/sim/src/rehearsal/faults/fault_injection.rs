@@ -8,7 +8,8 @@ use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::lock::StackLock;
 
 use crate::rehearsal::faults::fault::Fault;
-use crate::sandbox::SimCluster;
+use crate::sandbox::values::label;
+use crate::sandbox::{DatabaseFault, SimCluster};
 
 /// The duration of a temporary fault: longer than a member's startup, shorter than a step's timeout.
 const FAULT_DURATION: Duration = Duration::from_secs(40);
@@ -48,22 +49,24 @@ impl FaultInjection<'_> {
                 let set = self.pick_object(cluster, Kind::StatefulSet)?;
                 let annotations = json!({ "tsinfra.dev/protect": "x" });
                 let patch = json!({ "metadata": { "annotations": annotations } });
-                drop(cluster.edit_as("kubectl-edit", &set, &patch));
+                let _ = cluster.edit_as("kubectl-edit", &set, &patch);
             }
             Fault::ServiceReplaced => {
                 let service = self.pick_object(cluster, Kind::Service)?;
                 cluster.delete(&service);
                 return Some(service);
             }
-            _ => disrupt_databases(cluster, fault),
+            Fault::DatabaseSilent => fail_databases(cluster, DatabaseFault::Unresponsive),
+            Fault::DatabaseRefuses => fail_databases(cluster, DatabaseFault::Rejecting),
+            Fault::DatabaseEmpty => fail_databases(cluster, DatabaseFault::Empty),
+            // The other faults hit the process or its requests.
+            _ => {}
         }
         None
     }
 
     fn owned_objects(&self, cluster: &SimCluster, kind: Kind) -> Vec<ObjectKey> {
-        let all = cluster.of_kind(kind);
-        let ours = all.filter(|(_, value)| value["metadata"]["labels"][LABEL_STACK] == *self.stack);
-        ours.map(|(key, _)| key.clone()).collect()
+        cluster.keys_where(kind, |_, object| label(object, LABEL_STACK) == self.stack)
     }
 
     fn pick_object(&self, cluster: &SimCluster, kind: Kind) -> Option<ObjectKey> {
@@ -75,7 +78,7 @@ impl FaultInjection<'_> {
         let Some(set) = self.pick_object(cluster, Kind::StatefulSet) else { return };
         let replicas = cluster.get(&set).and_then(|set| set["spec"]["replicas"].as_i64());
         let patch = json!({ "spec": { "replicas": replicas.unwrap_or(1) + delta } });
-        drop(cluster.edit_as(manager, &set, &patch));
+        let _ = cluster.edit_as(manager, &set, &patch);
     }
 
     /// Simulates the loss of all disks: the members restart as a different database.
@@ -83,19 +86,15 @@ impl FaultInjection<'_> {
         cluster.databases.clear();
         // The pods of an imported cluster have no labels before its takeover.
         let unlabeled = cluster
-            .of_kind(Kind::Pod)
-            .filter(|(_, pod)| pod["metadata"]["labels"][LABEL_STACK].is_null());
-        let unlabeled: Vec<ObjectKey> = unlabeled.map(|(key, _)| key.clone()).collect();
+            .keys_where(Kind::Pod, |_, pod| pod["metadata"]["labels"][LABEL_STACK].is_null());
         for pod in self.owned_objects(cluster, Kind::Pod).into_iter().chain(unlabeled) {
             cluster.crash(&pod, Duration::from_secs(1));
         }
     }
 }
 
-fn disrupt_databases(cluster: &mut SimCluster, fault: Fault) {
-    let Some(mode) = fault.database_mode() else { return };
-    let names: Vec<String> = cluster.databases.keys().cloned().collect();
-    for name in names {
-        cluster.fail_database(&name, mode, FAULT_DURATION);
+fn fail_databases(cluster: &mut SimCluster, fault: DatabaseFault) {
+    for name in cluster.databases.clone().keys() {
+        cluster.fail_database(name, fault, FAULT_DURATION);
     }
 }

@@ -1,10 +1,9 @@
 //! A `World` that injects faults for one actor (a simulated tsinfra process) of a trial. The actor's write requests, called
 //! effects, are numbered, and faults occur at chosen numbers.
 
-mod data;
-
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::future::{Future, pending, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,10 +11,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tsinfra_model::backup::request::{DataRequest, DataResponse};
+use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse};
+use tsinfra_model::backup::worker::WorkerCommand;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::ObjectKey;
-use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
+use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT};
 use tsinfra_model::observed::{ObjectVersion, Observed, ReadScope};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::Action;
@@ -25,29 +25,31 @@ use crate::rehearsal::faults::fault::Fault;
 use crate::rehearsal::faults::fault_injection::FaultInjection;
 use crate::rehearsal::faults::write_request::{WriteRequest, WriteResponse};
 use crate::rehearsal::monitors::actor_monitor::{ActorMonitor, RequestContext};
+use crate::rehearsal::monitors::queries::lease_holder;
 use crate::rehearsal::monitors::rules::Actor;
-use crate::rehearsal::recording::{EffectCheckpoint, Recording};
+use crate::rehearsal::recording::{EffectCheckpoint, RecordedFrame, Recording};
 use crate::rehearsal::trial_context::{DelayedWrite, TrialContext};
+use crate::sandbox::databases::SimDataError;
 use crate::sandbox::{Sandbox, SimCluster, now, yield_now};
 
 const REQUEST_DELAY: Duration = Duration::from_secs(20);
 
 /// The number of reads and waits after which a run counts as non-terminating.
-const MAX_TURNS: usize = 20_000;
+const MAX_POLLS: usize = 20_000;
 
-const TURNS_PER_STEP: usize = 500;
+const POLLS_PER_STEP: usize = 500;
 
 /// One simulated tsinfra process's connection to the sandbox, with faults injected into its requests.
 #[derive(Debug)]
 pub struct FaultyWorld<'a> {
-    scene: &'a TrialContext,
-    holder: String,
-    may_end: bool,
+    context: &'a TrialContext,
+    pub(crate) holder: String,
+    may_delete: bool,
     /// The faults to inject, by write request number.
     faults: BTreeMap<usize, Fault>,
     effects: Cell<usize>,
-    turns: Cell<usize>,
-    max_turns: Cell<usize>,
+    polls: Cell<usize>,
+    max_polls: Cell<usize>,
     is_killed: Cell<bool>,
     /// The stale snapshot that the next observation returns.
     stale: RefCell<Option<SimCluster>>,
@@ -60,26 +62,23 @@ pub struct FaultyWorld<'a> {
     recording: Option<&'a Recording>,
     /// The number of recorded writes and waits replayed so far, or `None` if no replay is running.
     replay_position: Cell<Option<usize>>,
-    /// Selects the pod, node or StatefulSet that a fault hits.
-    pick: usize,
 }
 
 impl<'a> FaultyWorld<'a> {
     pub fn new(
-        scene: &'a TrialContext,
+        context: &'a TrialContext,
         holder: &str,
-        may_end: bool,
+        may_delete: bool,
         faults: BTreeMap<usize, Fault>,
     ) -> Self {
-        let pick = faults.keys().sum();
         Self {
-            scene,
+            context,
             holder: holder.to_owned(),
-            may_end,
+            may_delete,
             faults,
             effects: Cell::new(0),
-            turns: Cell::new(0),
-            max_turns: Cell::new(MAX_TURNS),
+            polls: Cell::new(0),
+            max_polls: Cell::new(MAX_POLLS),
             is_killed: Cell::new(false),
             stale: RefCell::default(),
             last_observed: RefCell::default(),
@@ -88,7 +87,6 @@ impl<'a> FaultyWorld<'a> {
             is_watched: false,
             recording: None,
             replay_position: Cell::default(),
-            pick,
         }
     }
 
@@ -101,7 +99,7 @@ impl<'a> FaultyWorld<'a> {
     pub(crate) fn replaying(self, recording: Option<&'a Recording>) -> Self {
         let first = self.faults.keys().next();
         let reaches_fault = |recording: &&Recording| {
-            first.is_some_and(|effect| recording.checkpoint(*effect).is_some())
+            first.is_some_and(|effect| *effect < recording.checkpoints.len())
         };
         let recording = recording.filter(reaches_fault);
         Self { recording, replay_position: Cell::new(recording.map(|_| 0)), ..self }
@@ -110,9 +108,10 @@ impl<'a> FaultyWorld<'a> {
     /// Replays the next recorded write or wait: restores the cluster and returns the response. `None` if no replay is running.
     fn replay_next(&self) -> Option<Option<WriteResponse>> {
         let number = self.replay_position.get()?;
-        let (after, response) = self.recording?.frame(number);
+        // Trials are deterministic, so the frame exists.
+        let RecordedFrame { after, response } = self.recording?.frames[number].clone();
         self.replay_position.set(Some(number + 1));
-        self.scene.sandbox.modify_cluster(|cluster| *cluster = after);
+        self.context.sandbox.modify_cluster(|cluster| *cluster = after);
         Some(response)
     }
 
@@ -122,38 +121,39 @@ impl<'a> FaultyWorld<'a> {
             return;
         }
         let Some(before) =
-            self.recording.and_then(|recording| recording.checkpoint(effect)).cloned()
+            self.recording.and_then(|recording| recording.checkpoints.get(effect)).cloned()
         else {
             return;
         };
-        *self.scene.monitor.borrow_mut() = before.rules;
-        *self.scene.journal.borrow_mut() = before.journal;
-        *self.scene.actions.borrow_mut() = before.actions;
+        *self.context.monitor.borrow_mut() = before.rules;
+        *self.context.journal.borrow_mut() = before.journal;
+        *self.context.actions.borrow_mut() = before.actions;
         *self.monitor.borrow_mut() = before.monitor;
         *self.last_observed.borrow_mut() = before.last_observed;
     }
 
     /// Saves the monitors and logs before a write request, if recording is on.
     fn record_checkpoint(&self) {
-        if let Some(recording) =
-            self.scene.recorded_run.borrow_mut().as_mut().filter(|_| self.is_watched)
+        if self.is_watched
+            && let Some(recording) = &mut *self.context.recorded_run.borrow_mut()
         {
-            recording.push_checkpoint(EffectCheckpoint {
-                rules: self.scene.monitor.borrow().clone(),
+            recording.checkpoints.push(EffectCheckpoint {
+                rules: self.context.monitor.borrow().clone(),
                 monitor: self.monitor.borrow().clone(),
                 last_observed: self.last_observed.borrow().clone(),
-                journal: self.scene.journal.borrow().clone(),
-                actions: self.scene.actions.borrow().clone(),
+                journal: self.context.journal.borrow().clone(),
+                actions: self.context.actions.borrow().clone(),
             });
         }
     }
 
     /// Saves the result of a request or wait, if recording is on.
     fn record_result(&self, response: Option<&WriteResponse>) {
-        if let Some(recording) =
-            self.scene.recorded_run.borrow_mut().as_mut().filter(|_| self.is_watched)
+        if self.is_watched
+            && let Some(recording) = &mut *self.context.recorded_run.borrow_mut()
         {
-            recording.push_frame(self.scene.sandbox.snapshot(), response.cloned());
+            let after = self.context.sandbox.snapshot();
+            recording.frames.push(RecordedFrame { after, response: response.cloned() });
         }
     }
 
@@ -169,20 +169,16 @@ impl<'a> FaultyWorld<'a> {
 
     pub(crate) fn start_plan(&self, plan: &Arc<Plan>) {
         self.monitor.borrow_mut().start_plan(plan);
-        self.max_turns.set(MAX_TURNS.max(TURNS_PER_STEP * plan.steps.len()));
+        self.max_polls.set(MAX_POLLS.max(POLLS_PER_STEP * plan.steps.len()));
     }
 
     /// Checks that the simulated tsinfra process has released the stack's lock after a finished run.
     pub(crate) fn check_lock_released(&self) {
-        let scene = self.scene;
-        let lease = StackLock::key(&scene.namespace, &scene.stack);
-        let held = scene.sandbox.modify_cluster(|cluster| {
-            let holder =
-                cluster.get(&lease).and_then(|lease| lease.pointer("/spec/holderIdentity"));
-            holder.and_then(Value::as_str) == Some(&self.holder)
-        });
+        let (cluster, mut monitor) =
+            (self.context.sandbox.cluster(), self.context.monitor.borrow_mut());
+        let held = monitor.lease(&cluster).map(lease_holder) == Some(&self.holder);
         if held && !self.faults.values().any(|fault| fault.may_leak_lock()) {
-            scene.monitor.borrow_mut().report("lock: still held after the run has finished");
+            monitor.report("lock: still held after the run has finished");
         }
     }
 
@@ -198,31 +194,57 @@ impl<'a> FaultyWorld<'a> {
     }
 
     async fn die<T>(&self) -> T {
-        self.scene.log(&format!("{}: is killed", self.holder));
+        self.context.log(&format!("{}: is killed", self.holder));
         self.is_killed.set(true);
-        *self.scene.crash_snapshot.borrow_mut() = Some(self.scene.sandbox.snapshot());
+        *self.context.crash_snapshot.borrow_mut() = Some(self.context.sandbox.snapshot());
         pending().await
+    }
+
+    /// Returns the number of the next request, and ends the replay if that request has a fault.
+    fn next_effect(&self) -> usize {
+        let number = self.effects.replace(self.effects.get() + 1);
+        self.end_replay_at_fault(number);
+        number
+    }
+
+    fn log_request(&self, number: usize, request: &dyn Display) {
+        let fault = self.faults.get(&number).map_or(String::new(), |fault| format!("  <- {fault}"));
+        self.context.log(&format!("{} {number}: {request}{fault}", self.holder));
+    }
+
+    /// Injects a fault that does not affect the delivery of the request. Returns true if the fault
+    /// hits the cluster rather than this process.
+    async fn inject_before_request(&self, fault: Fault) -> bool {
+        match fault {
+            Fault::CrashBefore => self.die().await,
+            Fault::Slow => self.context.advance(REQUEST_TIMEOUT / 2),
+            Fault::StaleLook => *self.stale.borrow_mut() = Some(self.context.sandbox.snapshot()),
+            Fault::LookFails => self.fail_next_read.set(true),
+            Fault::Paused => self.pause().await,
+            Fault::Rival => self.context.rival_may_start.set(true),
+            _ => {
+                self.inject(fault);
+                return true;
+            }
+        }
+        false
     }
 
     /// Numbers a request, and executes it with the fault for that number, if any.
     async fn effect(&self, request: WriteRequest) -> WriteResponse {
-        let number = self.effects.get();
-        self.effects.set(number + 1);
-        self.end_replay_at_fault(number);
+        let number = self.next_effect();
         if let Some(response) = self.replay_next() {
             return response.unwrap_or_else(|| Err(no_response()));
         }
-        self.scene.deliver_delayed();
+        self.context.deliver_delayed();
         self.record_checkpoint();
         let fault = self.faults.get(&number).copied();
         self.check_request(&request);
-        let with = fault.map_or(String::new(), |fault| format!("  <- {fault}"));
-        self.scene.log(&format!("{} {number}: {request}{with}", self.holder));
+        self.log_request(number, &request);
         if self.is_watched && request.is_step_action() {
-            self.scene.actions.borrow_mut().push((number, request.to_string()));
+            self.context.actions.borrow_mut().push((number, request.to_string()));
         }
         match fault {
-            Some(Fault::CrashBefore) => return self.die().await,
             Some(Fault::RequestLost) => {
                 self.monitor.borrow_mut().on_no_response(&request);
                 return Err(no_response());
@@ -232,38 +254,32 @@ impl<'a> FaultyWorld<'a> {
             }
             Some(Fault::Late) => {
                 self.monitor.borrow_mut().on_no_response(&request);
-                self.scene.delayed.borrow_mut().push(DelayedWrite {
-                    arrives_at: self.scene.sandbox.elapsed() + REQUEST_DELAY,
+                self.context.delayed.borrow_mut().push(DelayedWrite {
+                    arrives_at: self.context.sandbox.elapsed() + REQUEST_DELAY,
                     holder: self.holder.clone(),
-                    may_delete: self.may_end,
+                    may_delete: self.may_delete,
                     last_observed: self.last_observed.borrow().clone(),
                     request,
                 });
                 return Err(no_response());
             }
-            Some(Fault::Slow) => self.scene.advance(REQUEST_TIMEOUT / 2),
-            Some(Fault::StaleLook) => {
-                *self.stale.borrow_mut() = Some(self.scene.sandbox.snapshot())
-            }
-            Some(Fault::LookFails) => self.fail_next_read.set(true),
-            Some(Fault::Paused) => self.pause().await,
-            Some(Fault::Rival) => self.scene.rival_may_start.set(true),
             // These faults occur after the request is executed.
             Some(Fault::CrashAfter | Fault::AnswerLost | Fault::Twice) | None => {}
             Some(fault) => {
-                let before = self.scene.sandbox.snapshot();
-                self.inject(fault);
-                self.stop_if_harmless(number, &before).await;
+                let before = self.context.sandbox.snapshot();
+                if self.inject_before_request(fault).await {
+                    self.stop_if_harmless(number, &before).await;
+                }
             }
         }
         let last_observed = self.last_observed.borrow().clone();
         let actor = Actor {
             holder: Some(&self.holder),
-            may_delete: self.may_end,
+            may_delete: self.may_delete,
             is_delayed: false,
             last_observed: last_observed.as_ref(),
         };
-        let outcome = self.scene.execute(&actor, &request);
+        let outcome = self.context.execute(&actor, &request);
         self.record_result(Some(&outcome));
         match fault {
             Some(Fault::CrashAfter) => self.die().await,
@@ -272,8 +288,8 @@ impl<'a> FaultyWorld<'a> {
                 Err(no_response())
             }
             Some(Fault::Twice) => {
-                let before = self.scene.sandbox.snapshot();
-                drop(self.scene.execute(&actor, &request));
+                let before = self.context.sandbox.snapshot();
+                let _ = self.context.execute(&actor, &request);
                 self.stop_if_harmless(number, &before).await;
                 outcome
             }
@@ -281,11 +297,45 @@ impl<'a> FaultyWorld<'a> {
         }
     }
 
+    /// Like [`Self::effect`], for a request of a backup or a restore. Heartbeats and row queries
+    /// are not numbered, and have no faults.
+    async fn data_effect(&self, request: &DataRequest<'_>) -> Result<DataResponse, SimDataError> {
+        let sandbox = &self.context.sandbox;
+        let Some(description) = describe_data_request(request) else {
+            return sandbox.serve(request);
+        };
+        let number = self.next_effect();
+        let fault = self.faults.get(&number).copied();
+        // A replay has no frame for the request, which gives the same response in the same cluster.
+        if self.replay_position.get().is_none() {
+            self.record_checkpoint();
+            self.log_request(number, &description);
+            let mut monitor = self.context.monitor.borrow_mut();
+            monitor.check_data_request(&sandbox.cluster(), &self.holder, request);
+        }
+        match fault {
+            Some(Fault::RequestLost) => return Err(SimDataError::ConnectionLost),
+            Some(Fault::Refused) => return Err(SimDataError::InjectedRejection),
+            // A request uses a connection of its own, which the network can break but not duplicate.
+            Some(Fault::CrashAfter | Fault::AnswerLost | Fault::Late | Fault::Twice) | None => {}
+            Some(fault) => {
+                self.inject_before_request(fault).await;
+            }
+        }
+        sandbox.transfer(self, request).await;
+        let response = sandbox.serve(request);
+        match fault {
+            Some(Fault::CrashAfter) => self.die().await,
+            Some(Fault::AnswerLost | Fault::Late) => Err(SimDataError::ConnectionLost),
+            _ => response,
+        }
+    }
+
     /// Ends a trial early if its only fault changed nothing, because the rest would match the recorded fault-free run.
     async fn stop_if_harmless(&self, effect: usize, before: &SimCluster) {
         let is_known = self.recording.is_some_and(Recording::is_safe) && self.faults.len() == 1;
-        if is_known && self.scene.sandbox.modify_cluster(|cluster| cluster == before) {
-            self.scene.harmless_fault_at.set(Some(effect));
+        if is_known && *self.context.sandbox.cluster() == *before {
+            self.context.harmless_fault_at.set(Some(effect));
             self.is_killed.set(true);
             pending().await
         }
@@ -294,30 +344,28 @@ impl<'a> FaultyWorld<'a> {
     /// Reports the rule violations of a request that is about to be sent.
     fn check_request(&self, request: &WriteRequest) {
         let last_observed = self.last_observed.borrow();
-        let violations = self.scene.sandbox.modify_cluster(|cluster| {
-            let mut rules = self.scene.monitor.borrow_mut();
-            rules.track_lock_write(cluster);
-            let context = RequestContext {
-                holder: &self.holder,
-                now: cluster,
-                last_observed: last_observed.as_ref(),
-                lock_written_ms: rules.lock_written_ms(),
-            };
-            self.monitor.borrow_mut().check_request(request, &context)
-        });
-        violations
-            .into_iter()
-            .for_each(|violations| self.scene.monitor.borrow_mut().report(violations));
+        let (cluster, mut rules) =
+            (self.context.sandbox.cluster(), self.context.monitor.borrow_mut());
+        rules.track_lock_write(&cluster);
+        let request_context = RequestContext {
+            holder: &self.holder,
+            now: &cluster,
+            last_observed: last_observed.as_ref(),
+            lock_written_ms: rules.lock_written_ms(),
+        };
+        for violation in self.monitor.borrow_mut().check_request(request, &request_context) {
+            rules.report(violation);
+        }
     }
 
     /// Suspends the simulated tsinfra process until its lock has expired and another apply has finished.
     async fn pause(&self) {
-        self.scene.advance(LEASE_DURATION + REQUEST_TIMEOUT);
-        self.scene.rival_may_start.set(true);
-        let mut turns = 0;
+        self.context.advance(LEASE_DURATION + REQUEST_TIMEOUT);
+        self.context.rival_may_start.set(true);
+        let mut polls = 0;
         poll_fn(|task| {
-            turns += 1;
-            if self.scene.rival_finished.get() || turns > self.max_turns.get() {
+            polls += 1;
+            if self.context.rival_finished.get() || polls > self.max_polls.get() {
                 return Poll::Ready(());
             }
             task.waker().wake_by_ref();
@@ -329,18 +377,18 @@ impl<'a> FaultyWorld<'a> {
     /// Injects an infrastructure fault or outside interference.
     fn inject(&self, fault: Fault) {
         if fault.disrupts_members() {
-            self.scene.monitor.borrow_mut().ignore_member_counts();
+            self.context.monitor.borrow_mut().ignore_member_counts();
         }
         if fault == Fault::RecordDeleted {
-            self.scene.monitor.borrow_mut().allow_missing_inventory();
+            self.context.monitor.borrow_mut().allow_missing_inventory();
         }
         if fault == Fault::AnotherDatabase {
-            self.scene.backups.borrow_mut().push(self.scene.sandbox.snapshot());
+            self.context.backups.borrow_mut().push(self.context.sandbox.snapshot());
         }
-        let (namespace, stack) = (&self.scene.namespace, &self.scene.stack);
-        let injection = FaultInjection { namespace, stack, pick: self.pick };
+        let (namespace, stack) = (&self.context.namespace, &self.context.stack);
+        let injection = FaultInjection { namespace, stack, pick: self.faults.keys().sum() };
         let replaced =
-            self.scene.sandbox.modify_cluster(|cluster| injection.inject(cluster, fault));
+            self.context.sandbox.modify_cluster(|cluster| injection.inject(cluster, fault));
         if let Some(service) = replaced {
             self.create_foreign_service(&service);
         }
@@ -353,17 +401,15 @@ impl<'a> FaultyWorld<'a> {
             "ports": [{ "name": "web", "port": 80, "protocol": "TCP", "targetPort": 80 }],
         }});
         let action = Action::Create { object: service.clone(), manifest };
-        drop(now(self.scene.sandbox.perform(&action)));
-        self.scene.sandbox.modify_cluster(|cluster| {
-            let named = |key: &ObjectKey| key == service;
-            self.scene.monitor.borrow_mut().track_foreign(cluster, named);
-        });
+        let _ = now(self.context.sandbox.perform(&action));
+        let cluster = self.context.sandbox.cluster();
+        self.context.monitor.borrow_mut().track_foreign(&cluster, |key| key == service);
     }
 
-    async fn count_turn(&self) {
-        self.turns.set(self.turns.get() + 1);
-        if self.turns.get() > self.max_turns.get() {
-            self.scene.monitor.borrow_mut().report("rule 13: a run does not terminate");
+    async fn count_poll(&self) {
+        self.polls.set(self.polls.get() + 1);
+        if self.polls.get() > self.max_polls.get() {
+            self.context.monitor.borrow_mut().report("rule 13: a run does not terminate");
             self.die::<()>().await;
         }
     }
@@ -375,45 +421,36 @@ fn no_response() -> WriteError {
 
 #[async_trait::async_trait(?Send)]
 impl World for FaultyWorld<'_> {
-    tsinfra_model::delegate_world!(me => me.scene.sandbox; target, preview, timestamp, elapsed);
+    tsinfra_model::delegate_world!(me => me.context.sandbox; target, preview, timestamp, elapsed);
 
     async fn observe(&self, scope: &ReadScope) -> Result<Observed, ReadError> {
-        self.count_turn().await;
+        self.count_poll().await;
         if self.fail_next_read.take() {
             let why = "the server does not respond".to_owned();
             return Err(ReadError { operation: "reading the cluster".to_owned(), cause: why });
         }
         if self.replay_position.get().is_some() {
-            return self.scene.sandbox.observe(scope).await;
+            return self.context.sandbox.observe(scope).await;
         }
-        let stale = self.stale.borrow_mut().take();
-        let seen = match stale {
-            Some(old) => {
-                let old = Sandbox::from_snapshot(old);
-                let seen = old.observe(scope).await;
-                *self.last_observed.borrow_mut() = Some(old.snapshot());
-                seen
-            }
-            None => {
-                *self.last_observed.borrow_mut() = Some(self.scene.sandbox.snapshot());
-                self.scene.sandbox.observe(scope).await
-            }
-        };
-        if let Ok(seen) = &seen {
-            self.monitor.borrow_mut().on_observation(scope, seen);
+        let stale = self.stale.take().map(Sandbox::from_snapshot);
+        let sandbox = stale.as_ref().unwrap_or(&self.context.sandbox);
+        *self.last_observed.borrow_mut() = Some(sandbox.snapshot());
+        let observed = sandbox.observe(scope).await;
+        if let Ok(observed) = &observed {
+            self.monitor.borrow_mut().on_observation(scope, observed);
         }
-        seen
+        observed
     }
 
     async fn perform(&self, action: &Action) -> Result<Option<StepOutput>, WriteError> {
         if *action == Action::Await {
             return Ok(None);
         }
-        self.effect(WriteRequest::Perform(action.clone())).await.map(|(_, output)| output)
+        self.effect(WriteRequest::Perform(action.clone())).await.map(|result| result.output)
     }
 
     async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
-        self.data_effect(request).await
+        self.data_effect(request).await.map_err(|error| error.to_string())
     }
 
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), WriteError> {
@@ -432,19 +469,48 @@ impl World for FaultyWorld<'_> {
     ) -> Result<ObjectVersion, WriteError> {
         let request =
             WriteRequest::CompareAndSwap(object.clone(), manifest.clone(), version.cloned());
-        self.effect(request).await.map(|(version, _)| version)
+        self.effect(request).await.map(|result| result.version)
     }
 
     async fn wait_for_change(&self, scope: &ReadScope, timeout: Duration) {
-        self.count_turn().await;
-        let wait = self.scene.sandbox.begin_wait(scope, timeout);
+        self.count_poll().await;
+        let wait = self.context.sandbox.begin_wait(scope, timeout);
         yield_now().await;
         if self.replay_next().is_some() {
             return;
         }
-        self.scene.sandbox.continue_wait(scope, &wait);
-        self.scene.deliver_delayed();
-        self.scene.check();
+        self.context.sandbox.continue_wait(scope, &wait);
+        self.context.deliver_delayed();
+        self.context.check();
         self.record_result(None);
+    }
+}
+
+/// Describes a request for the log, or returns `None` for a heartbeat or a row query.
+fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
+    match request {
+        DataRequest::Worker(_, WorkerCommand::Heartbeat)
+        | DataRequest::Query(..)
+        | DataRequest::Command(..)
+        | DataRequest::TimeBounds(..)
+        | DataRequest::Fingerprint(..) => None,
+        DataRequest::Definitions(scope) => {
+            Some(format!("read the definitions of {}", scope.cluster))
+        }
+        DataRequest::Worker(pod, command) => {
+            Some(format!("run `{}` in {pod}", command.arguments().0.first()?))
+        }
+        DataRequest::Operate(_, member, operation) => {
+            let verb = match operation {
+                DataOperation::BeforeExport => "flush",
+                DataOperation::Export(..) => "export",
+                DataOperation::Import(..) => "import",
+                DataOperation::Define { .. } => "create definitions",
+                DataOperation::DropExtras { .. } => "drop extra tables",
+                DataOperation::DeleteRows(..) => "delete rows",
+                DataOperation::Clean => "delete the staging files",
+            };
+            Some(format!("{verb} on {}", member.pod))
+        }
     }
 }

@@ -23,8 +23,15 @@ impl WriteRequest {
     }
 }
 
-/// The response to a write: the version after a compare-and-swap, or the output of an action.
-pub(crate) type WriteResponse = Result<(ObjectVersion, Option<StepOutput>), WriteError>;
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WriteResult {
+    /// The object's version after a compare-and-swap.
+    pub(crate) version: ObjectVersion,
+    /// The output of an action.
+    pub(crate) output: Option<StepOutput>,
+}
+
+pub(crate) type WriteResponse = Result<WriteResult, WriteError>;
 
 pub(crate) fn describe_action(action: &Action) -> String {
     match action {

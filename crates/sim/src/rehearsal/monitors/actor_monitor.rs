@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use db_engine::engine::MemberState;
 use serde_json::Value;
-use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey};
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT};
 use tsinfra_model::observed::{DatabaseView, ObjectVersion, Observed, ReadScope};
@@ -15,7 +14,8 @@ use tsinfra_model::plan::{Plan, snapshot};
 use tsinfra_model::world::World;
 
 use crate::rehearsal::faults::write_request::WriteRequest;
-use crate::rehearsal::monitors::queries::label;
+use crate::rehearsal::monitors::queries::{lease_holder, read_inventory};
+use crate::sandbox::values::{label, uid};
 use crate::sandbox::{Sandbox, SimCluster};
 
 /// The history of a simulated tsinfra process, used to check its next request against the safety rules.
@@ -25,7 +25,7 @@ pub(crate) struct ActorMonitor {
     /// True once the tsinfra process has saved the stack's state for the first time, which starts the apply.
     has_started: bool,
     /// The objects whose write got no response, and that the tsinfra process has not read since.
-    unread: BTreeSet<ObjectKey>,
+    unconfirmed: BTreeSet<ObjectKey>,
     /// True if any write, other than a compare-and-swap, got no response.
     is_in_doubt: bool,
     /// The ID of each database when it was first observed.
@@ -75,13 +75,13 @@ impl ActorMonitor {
         self.plan = Some(Arc::clone(plan));
     }
 
-    pub(crate) fn on_observation(&mut self, scope: &ReadScope, seen: &Observed) {
+    pub(crate) fn on_observation(&mut self, scope: &ReadScope, observed: &Observed) {
         let listed = |key: &ObjectKey| {
             scope.lists.iter().any(|list| list.kind == key.kind)
                 || scope.prefixes().any(|prefix| key.starts_with(&prefix))
         };
-        self.unread.retain(|key| !scope.gets.contains(key) && !listed(key));
-        for (name, view) in &seen.databases {
+        self.unconfirmed.retain(|key| !scope.gets.contains(key) && !listed(key));
+        for (name, view) in &observed.databases {
             let DatabaseView::Available(topology) = view else { continue };
             let members = topology.members.iter();
             let running = members.filter(|(_, member)| member.state == MemberState::Running);
@@ -103,7 +103,7 @@ impl ActorMonitor {
             self.is_in_doubt = true;
         }
         if let WriteRequest::Perform(action) = request {
-            self.unread.extend(action.object().cloned());
+            self.unconfirmed.extend(action.object().cloned());
         }
     }
 
@@ -115,7 +115,8 @@ impl ActorMonitor {
     ) -> Vec<String> {
         match request {
             WriteRequest::Perform(action) => {
-                let blind_retry = action.object().filter(|object| self.unread.contains(*object));
+                let blind_retry =
+                    action.object().filter(|object| self.unconfirmed.contains(*object));
                 let blind_retry = blind_retry.map(|object| {
                     format!("retry: {object} is written again before the result of the last write was checked")
                 });
@@ -186,9 +187,10 @@ impl ActorMonitor {
         let is_left = |key: &ObjectKey| {
             !matches!(key.kind, Kind::Namespace | Kind::Lease | Kind::ConfigMap | Kind::Pod)
         };
-        let mut left = now.objects.iter().filter(|(key, object)| {
-            is_left(key) && object.value["metadata"]["labels"][LABEL_STACK] == *stack.as_str()
-        });
+        let mut left = now
+            .objects
+            .iter()
+            .filter(|(key, object)| is_left(key) && label(&object.value, LABEL_STACK) == stack);
         let (key, _) = left.next()?;
         Some(format!("record: the state is deleted while {key} still exists"))
     }
@@ -204,7 +206,7 @@ fn check_lock_takeover(
     if Some(&ObjectVersion::from_object(lease)) != version {
         return None;
     }
-    let holder = lease.pointer("/spec/holderIdentity").and_then(Value::as_str)?;
+    let holder = lease_holder(lease);
     let silent_ms = context.now.clock_ms.saturating_sub(context.lock_written_ms);
     let is_expired = u128::from(silent_ms) >= (LEASE_DURATION + REQUEST_TIMEOUT).as_millis();
     (holder != context.holder && !holder.is_empty() && !is_expired).then(|| {
@@ -214,16 +216,14 @@ fn check_lock_takeover(
 
 /// Reports each object in the stack's inventory that is missing at the end of a trial, or has a different UID.
 pub(crate) fn check_final_inventory(
-    left: &SimCluster,
+    cluster: &SimCluster,
     stack: &str,
     namespace: &str,
 ) -> Vec<String> {
     let mut violations = Vec::new();
-    let inventory = left.get(&Inventory::key(namespace, stack));
-    let inventory = inventory.and_then(|inventory| Inventory::from_config_map(inventory).ok());
+    let inventory = read_inventory(cluster, namespace, stack);
     for (key, item) in inventory.map(|inventory| inventory.items).unwrap_or_default() {
-        let uid = left.get(&key).and_then(|live| live.pointer("/metadata/uid")?.as_str());
-        match uid {
+        match cluster.get(&key).map(uid) {
             None => violations.push(format!("record: {key} is in the state but does not exist")),
             Some(uid) if uid != item.uid => {
                 violations.push(format!("record: {key} is in the state with a different UID"));

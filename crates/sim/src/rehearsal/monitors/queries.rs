@@ -1,25 +1,25 @@
 //! Queries that the safety rules run on the simulated objects and databases.
 
 use serde_json::Value;
+use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{
-    Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_FORCE_REMOVED, ObjectKey, at,
+    Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_FORCE_REMOVED, ObjectKey,
 };
-use tsinfra_model::names::{
-    NameIndex, {self},
-};
+use tsinfra_model::names;
+use tsinfra_model::names::NameIndex;
 use tsinfra_model::plan::step::Action;
 
 use crate::sandbox::SimCluster;
+use crate::sandbox::values::{at, label, list, text};
 
 /// Returns the images, resources and literal environment variables of a StatefulSet's pod template. Changing these fields
 /// restarts members, and the API server adds no defaults to them.
 pub(crate) fn restart_fields(set: &Value) -> Vec<Value> {
-    let containers = at(set, "/spec/template/spec/containers").and_then(Value::as_array);
     let mut parts = Vec::new();
-    for container in containers.into_iter().flatten() {
+    for container in list(set, "/spec/template/spec/containers") {
         parts.extend(["image", "resources"].map(|part| container[part].clone()));
-        let env = container["env"].as_array().into_iter().flatten();
-        parts.extend(env.filter(|item| item.get("value").is_some()).cloned());
+        let env = list(container, "/env").iter();
+        parts.extend(env.filter(|variable| variable.get("value").is_some()).cloned());
     }
     parts
 }
@@ -32,7 +32,7 @@ pub(crate) fn is_member(cluster: &SimCluster, set: &ObjectKey, ordinal: u64) -> 
 
 fn is_listed(cluster: &SimCluster, cluster_name: &str, set: &ObjectKey, ordinal: u64) -> bool {
     let namespace = set.namespace.as_deref().unwrap_or_default();
-    let database = cluster.databases.get(&format!("{namespace}/{cluster_name}"));
+    let database = cluster.database(namespace, cluster_name);
     let host = names::pod_name(&set.name, ordinal);
     database.is_some_and(|sim| sim.lists_host(&host, cluster.clock_ms))
 }
@@ -45,12 +45,11 @@ pub(crate) fn is_decommissioned(
 ) -> bool {
     let Some((set, ordinal)) = names.owner_of_claim(claim) else { return false };
     let Some(live) = cluster.get(&set) else { return false };
-    let (replicas, ordinal) = (live["spec"]["replicas"].as_u64().unwrap_or(1), u64::from(ordinal));
-    ordinal >= replicas && !is_member(cluster, &set, ordinal)
+    u64::from(ordinal) >= replicas(live) && !is_member(cluster, &set, ordinal.into())
 }
 
 pub(crate) fn is_orphaned(pod: &Value) -> bool {
-    at(pod, "/metadata/ownerReferences").is_none()
+    pod["metadata"].get("ownerReferences").is_none()
 }
 
 /// True if a pod is missing from the database's list of members.
@@ -78,7 +77,7 @@ pub(crate) fn is_abandoned(cluster: &SimCluster, names: &NameIndex, claim: &Obje
 
 /// The PVC that a volume is or was bound to.
 pub(crate) fn claim_of(volume: &Value) -> Option<ObjectKey> {
-    let field = |name: &str| at(volume, &format!("/spec/claimRef/{name}"))?.as_str();
+    let field = |name: &str| at(volume, "/spec/claimRef")[name].as_str();
     Some(ObjectKey::namespaced(Kind::PersistentVolumeClaim, field("namespace")?, field("name")?))
 }
 
@@ -86,29 +85,22 @@ pub(crate) fn holds_data(volume: &Value) -> bool {
     matches!(text(volume, "/status/phase"), "Bound" | "Released" | "Failed")
 }
 
-pub(crate) fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
-    at(value, pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
-pub(crate) fn label<'a>(value: &'a Value, name: &str) -> &'a str {
-    let labels = at(value, "/metadata/labels");
-    labels.and_then(|labels| labels.get(name)?.as_str()).unwrap_or_default()
-}
-
 pub(crate) fn domain(set: &Value) -> &str {
-    let labels = at(set, "/spec/template/metadata/labels");
-    labels.and_then(|labels| labels.get(LABEL_DOMAIN)?.as_str()).unwrap_or_default()
+    label(at(set, "/spec/template"), LABEL_DOMAIN)
 }
 
-/// Returns the StatefulSets in the namespace of `set` whose names start with a database cluster's name prefix.
-pub(crate) fn cluster_sets<'a>(
-    world: &'a SimCluster,
-    names: &NameIndex,
-    set: &ObjectKey,
-    cluster: &str,
-) -> impl Iterator<Item = (&'a ObjectKey, &'a Value)> + use<'a> {
-    let name = names::cluster_prefix(cluster, names.has_custom_names(cluster));
-    world.with_prefix(ObjectKey { name, ..set.clone() })
+/// Returns a stack's state, or `None` if it is missing or unreadable.
+pub(crate) fn read_inventory(
+    cluster: &SimCluster,
+    namespace: &str,
+    stack: &str,
+) -> Option<Inventory> {
+    Inventory::from_config_map(cluster.get(&Inventory::key(namespace, stack))?).ok()
+}
+
+/// Returns the holder of a Lease, or an empty string.
+pub(crate) fn lease_holder(lease: &Value) -> &str {
+    text(lease, "/spec/holderIdentity")
 }
 
 pub(crate) fn pods_of<'a>(
@@ -120,13 +112,6 @@ pub(crate) fn pods_of<'a>(
         .with_prefix(names::pod_prefix(set))
         .filter(move |(key, _)| of_set(key))
         .map(|(_, pod)| pod)
-}
-
-pub(crate) fn is_ready(pod: &Value) -> bool {
-    let conditions = at(pod, "/status/conditions").and_then(Value::as_array);
-    let ready = |item: &Value| item["type"] == "Ready" && item["status"] == "True";
-    at(pod, "/metadata/deletionTimestamp").is_none()
-        && conditions.is_some_and(|all| all.iter().any(ready))
 }
 
 pub(crate) fn replicas(set: &Value) -> u64 {

@@ -14,14 +14,13 @@ use std::sync::Arc;
 
 use db_engine::cluster::Role;
 use serde_json::Value;
-pub use state::{Actor, SafetyMonitor};
+pub use state::{Actor, QuorumGroup, ReadyMembers, SafetyMonitor};
 use tsinfra_model::backup::job::LABEL_BACKUP;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{
     ANNOTATION_ONLINE_REVISIONS, ANNOTATION_PENDING_RESTART, Kind, LABEL_CLUSTER, LABEL_DOMAIN,
-    LABEL_FORCE_REMOVED, LABEL_STACK, LABEL_TIER, ObjectKey, annotation, at,
+    LABEL_FORCE_REMOVED, LABEL_STACK, LABEL_TIER, ObjectKey, annotation,
 };
-use tsinfra_model::lock::StackLock;
 use tsinfra_model::plan::actions::labels::Relabeling;
 use tsinfra_model::plan::step::Action;
 use tsinfra_model::stack::addresses::ResourceAddress;
@@ -30,44 +29,46 @@ use tsinfra_planning::planner::facts::membership::residents::VACATING;
 use tsinfra_planning::survey::names::with_initial_names;
 
 use crate::rehearsal::monitors::queries::{
-    claim_of, cluster_sets, domain, holds_data, is_abandoned, is_decommissioned, is_force_removed,
-    is_member, is_orphaned, is_ready, is_unlisted, label, pods_of, replicas, restart_fields,
-    step_id_fragment, text,
+    claim_of, domain, holds_data, is_abandoned, is_decommissioned, is_force_removed, is_member,
+    is_orphaned, is_unlisted, lease_holder, pods_of, read_inventory, replicas, restart_fields,
+    step_id_fragment,
 };
 use crate::sandbox::SimCluster;
+use crate::sandbox::values::{at, is_ready, is_terminating, label, list, text, uid};
 
 impl SafetyMonitor {
     pub fn new(cluster: &SimCluster, stack: &Stack) -> Self {
-        let inventory = cluster.get(&Inventory::key(&stack.namespace, &stack.name));
-        let inventory = inventory.and_then(|inventory| Inventory::from_config_map(inventory).ok());
-        let index = inventory
-            .as_ref()
-            .map_or_else(|| with_initial_names(stack).names, |inventory| inventory.pools.clone());
-        let names = inventory
-            .map_or_else(|| with_initial_names(stack).renames, |inventory| inventory.names);
+        let (index, renames) = match read_inventory(cluster, &stack.namespace, &stack.name) {
+            Some(inventory) => (inventory.pools, inventory.names),
+            None => {
+                let initial = with_initial_names(stack);
+                (initial.names, initial.renames)
+            }
+        };
+        let original_name =
+            |address: &ResourceAddress| renames.original_address(address).name().to_owned();
         let retained = stack.storage.values().filter(|tier| tier.reclaim == Reclaim::Retain);
         let retained: Vec<ResourceAddress> =
             retained.map(|tier| ResourceAddress::tier(&tier.name)).collect();
         let moved = stack.moved.iter().map(|rename| &rename.from);
         let moved =
             moved.filter(|from| stack.final_address(from).is_some_and(|to| retained.contains(&to)));
-        let original = retained.iter().map(|tier| names.original_address(tier));
+        let original = retained.iter().map(|tier| renames.original_address(tier));
         let retained = retained.iter().chain(moved).cloned().chain(original);
         let pools = stack.clusters.iter().flat_map(|(cluster, declared)| {
             declared.pools.keys().map(move |pool| ResourceAddress::pool(cluster, pool))
         });
-        let declared = pools.filter_map(|pool| match names.original_address(&pool) {
+        let declared = pools.filter_map(|pool| match renames.original_address(&pool) {
             ResourceAddress::Pool(cluster, pool) => Some(index.set_name(&cluster, &pool)),
             ResourceAddress::Tier(_) | ResourceAddress::Cluster(_) => None,
         });
         let has_control_pool =
             |cluster: &&Declared| cluster.pools.values().any(|pool| pool.role == Role::Control);
-        let original = |cluster: &Declared| {
-            names.original_address(&ResourceAddress::cluster(&cluster.name)).name().to_owned()
-        };
+        let original = |cluster: &Declared| original_name(&ResourceAddress::cluster(&cluster.name));
         let voting = stack.clusters.values().filter(has_control_pool).map(original);
         let engines = stack.clusters.values().map(|cluster| (original(cluster), cluster.engine));
         let prepared = stack.storage.values().filter(|tier| tier.prepare.is_some());
+        let prepared = prepared.map(|tier| original_name(&ResourceAddress::tier(&tier.name)));
         let mut rules = Self {
             stack: stack.name.clone(),
             names: index.clone(),
@@ -77,11 +78,7 @@ impl SafetyMonitor {
             engines: engines.collect(),
             separation: state::SeparationMonitor::new(stack, original),
             retained_tiers: retained.map(|tier| tier.name().to_owned()).collect(),
-            prepared_tiers: prepared
-                .map(|tier| {
-                    names.original_address(&ResourceAddress::tier(&tier.name)).name().to_owned()
-                })
-                .collect(),
+            prepared_tiers: prepared.collect(),
             ..Self::default()
         };
         rules.track_foreign(cluster, |key| {
@@ -104,7 +101,7 @@ impl SafetyMonitor {
                 && !self.is_ours(&object.value)
                 && !backups::is_record(key, &object.value)
         });
-        let foreign: Vec<(ObjectKey, Arc<Value>)> =
+        let foreign: Vec<_> =
             foreign.map(|(key, object)| (key.clone(), object.value.clone())).collect();
         self.foreign.extend(foreign);
     }
@@ -183,7 +180,7 @@ impl SafetyMonitor {
     pub fn check_inventory_write(&mut self, cluster: &SimCluster, actor: &Actor<'_>) {
         let Some(holder) = actor.holder else { return };
         let inventory = Inventory::key(&self.namespace, &self.stack);
-        self.check_lock_holder(cluster, (holder, actor.is_delayed), &inventory);
+        self.check_lock_holder(cluster, holder, actor.is_delayed, &inventory);
     }
 
     pub fn lock_written_ms(&self) -> u64 {
@@ -194,13 +191,13 @@ impl SafetyMonitor {
     fn check_lock_holder(
         &mut self,
         cluster: &SimCluster,
-        (holder, late): (&str, bool),
+        holder: &str,
+        is_delayed: bool,
         object: &ObjectKey,
     ) -> bool {
-        let lease = cluster.get(&StackLock::key(&self.namespace, &self.stack));
-        let held = lease.map(|lease| text(lease, "/spec/holderIdentity")) == Some(holder);
+        let held = self.lease(cluster).map(lease_holder) == Some(holder);
         if !held {
-            let count = self.unlocked_writes.entry((holder.to_owned(), late)).or_default();
+            let count = self.unlocked_writes.entry((holder.to_owned(), is_delayed)).or_default();
             *count += 1;
             if *count > 1 {
                 self.report(format!("rule 11: {holder} writes {object} without holding the lock"));
@@ -213,12 +210,11 @@ impl SafetyMonitor {
     /// because the lock can be lost just after the step was recorded.
     fn check_lock_intent(&mut self, cluster: &SimCluster, actor: &Actor<'_>, action: &Action) {
         let (Some(holder), Some(object)) = (actor.holder, action.object()) else { return };
-        if !self.check_lock_holder(cluster, (holder, actor.is_delayed), object) {
+        if !self.check_lock_holder(cluster, holder, actor.is_delayed, object) {
             return;
         }
-        let lease = cluster.get(&StackLock::key(&self.namespace, &self.stack));
         let intent = actor.is_delayed
-            || lease.is_some_and(|lease| {
+            || self.lease(cluster).is_some_and(|lease| {
                 let annotations = lease["metadata"]["annotations"].to_string();
                 annotations.contains(&object.to_string())
                     || annotations.contains(&step_id_fragment(action, object))
@@ -260,12 +256,11 @@ impl SafetyMonitor {
     ) {
         let (Kind::StatefulSet, Some(live)) = (object.kind, cluster.get(object)) else { return };
         self.check_scale(cluster, actor, object, replicas(manifest));
-        let image = |value: &Value| restart_fields(value);
-        if image(manifest) != image(live)
+        if restart_fields(manifest) != restart_fields(live)
             && annotation(manifest, ANNOTATION_PENDING_RESTART).is_none()
             && annotation(manifest, ANNOTATION_ONLINE_REVISIONS).is_none()
         {
-            self.check_restart(actor.last_observed.unwrap_or(cluster), object);
+            self.check_restart(actor.known(cluster), object);
         }
     }
 
@@ -278,11 +273,11 @@ impl SafetyMonitor {
         to: u64,
     ) {
         let Some(live) = cluster.get(object) else { return };
-        let (known, from) = (actor.last_observed.unwrap_or(cluster), replicas(live));
+        let (known, from) = (actor.known(cluster), replicas(live));
         if from > to {
             self.scaled_in.insert((object.clone(), to));
         }
-        if self.check_shutdown(known, (object, live), to) {
+        if self.check_shutdown(known, object, live, to) {
             return;
         }
         if from > to + 1 {
@@ -304,13 +299,9 @@ impl SafetyMonitor {
                 if !actor.may_delete {
                     self.report(format!("rule 9: {object} is deleted without `--consent`"));
                 }
+                let sets = self.sets_of(cluster, object, &cluster_name);
                 let data_left =
-                    cluster_sets(cluster, &self.names, object, &cluster_name).any(|(key, set)| {
-                        key != object
-                            && self.is_ours(set)
-                            && label(set, LABEL_CLUSTER) == cluster_name
-                            && domain(set) == "storing"
-                    });
+                    sets.iter().any(|(key, set)| *key != object && domain(set) == "storing");
                 if domain(live) == "control" && data_left {
                     self.report(format!(
                         "order: {object} is deleted before the storage members that depend on it"
@@ -320,18 +311,17 @@ impl SafetyMonitor {
             }
             Kind::PersistentVolumeClaim => self.check_claim_delete(cluster, actor, object, live),
             Kind::Pod => {
-                let known = actor.last_observed.unwrap_or(cluster).get(object);
-                // Deleting a cluster also deletes its orphaned pods.
-                let world = actor.last_observed.unwrap_or(cluster);
+                let known = actor.known(cluster);
                 // No StatefulSet would re-create the pod, and the database no longer lists it.
-                let is_removed = is_orphaned(live) && is_unlisted(world, object, live);
+                let is_removed = is_orphaned(live) && is_unlisted(known, object, live);
                 if self.has_incompatible_version(cluster, object, live) {
                     self.full_restarts.insert(label(live, LABEL_CLUSTER).to_owned());
                 }
                 if actor.may_delete && is_orphaned(live) {
+                    // Deleting a cluster also deletes its orphaned pods.
                     self.deleting.insert(label(live, LABEL_CLUSTER).to_owned());
-                } else if known.is_some_and(is_ready) && !is_removed {
-                    self.check_ready_pod_delete(world, object, live);
+                } else if known.get(object).is_some_and(is_ready) && !is_removed {
+                    self.check_ready_pod_delete(known, object, live);
                 }
             }
             Kind::PersistentVolume => {
@@ -363,13 +353,13 @@ impl SafetyMonitor {
         let orphan = cluster.of_kind(Kind::Pod).find(|(_, pod)| {
             self.is_ours(pod)
                 && (label(pod, LABEL_CLUSTER), label(pod, LABEL_DOMAIN)) == quorum
-                && at(pod, "/metadata/ownerReferences").is_none()
+                && is_orphaned(pod)
         });
         let terminating = cluster.of_kind(Kind::StatefulSet).find(|(key, set)| {
             *key != object
                 && self.is_ours(set)
                 && (label(set, LABEL_CLUSTER), domain(key, set).as_str()) == quorum
-                && at(set, "/metadata/deletionTimestamp").is_some()
+                && is_terminating(set)
         });
         if let Some((other, _)) = orphan.or(terminating) {
             self.report(format!(
@@ -387,7 +377,7 @@ impl SafetyMonitor {
         claim: &ObjectKey,
         live: &Value,
     ) {
-        let known = actor.last_observed.unwrap_or(cluster);
+        let known = actor.known(cluster);
         let is_declared =
             self.names.set_of_claim(claim).is_some_and(|set| self.declared.contains(&set.name));
         let force_removed = is_force_removed(known, &self.names, claim);
@@ -401,15 +391,13 @@ impl SafetyMonitor {
             self.report(format!("rule 9: {claim} is deleted without `--consent`"));
         }
         // A claim's deletion has no precondition; the data on its volume is retained either way.
-        let world = if is_removed { actor.last_observed.unwrap_or(cluster) } else { cluster };
+        let world = if is_removed { known } else { cluster };
         // The pod of a backup Job ends with its member's pod, and holds no data of its own.
         let mut pods =
             world.of_kind(Kind::Pod).filter(|(_, pod)| label(pod, LABEL_BACKUP).is_empty());
         let user = pods.find(|(_, pod)| {
-            let volumes = at(pod, "/spec/volumes").and_then(Value::as_array);
-            volumes
-                .into_iter()
-                .flatten()
+            list(pod, "/spec/volumes")
+                .iter()
                 .any(|volume| text(volume, "/persistentVolumeClaim/claimName") == claim.name)
         });
         // A claim in use remains until its pod is deleted, and a force-removed member's pod is dead.
@@ -420,12 +408,9 @@ impl SafetyMonitor {
         if let Some((pod, _)) = user.filter(is_live) {
             self.report(format!("rule 7: {claim} is deleted while {pod} uses it"));
         }
-        let volume =
-            ObjectKey::cluster_scoped(Kind::PersistentVolume, text(live, "/spec/volumeName"));
-        let policy = cluster
-            .get(&volume)
-            .map(|volume| text(volume, "/spec/persistentVolumeReclaimPolicy").to_owned());
-        if policy.is_some_and(|policy| policy != "Retain") {
+        let is_unretained =
+            |volume| text(volume, "/spec/persistentVolumeReclaimPolicy") != "Retain";
+        if cluster.bound_volume(live).is_some_and(is_unretained) {
             self.report(format!("rule 7: {claim} is deleted, but its volume is not retained"));
         }
     }
@@ -445,7 +430,7 @@ impl SafetyMonitor {
             self.report(format!("rule 9: the data on {volume} is deleted without `--consent`"));
         }
         let bound = claim_of(live).and_then(|claim| cluster.get(&claim));
-        let alive = bound.is_some_and(|live| text(live, "/metadata/uid") == claim);
+        let alive = bound.is_some_and(|live| uid(live) == claim);
         if alive || text(live, "/status/phase") != "Released" {
             self.report(format!("rule 7: {volume} is deleted while its PVC may still be bound"));
         }
@@ -480,8 +465,7 @@ impl SafetyMonitor {
     }
 
     pub(crate) fn track_lock_write(&mut self, cluster: &SimCluster) {
-        let lease = cluster.get(&StackLock::key(&self.namespace, &self.stack));
-        let version = lease.map(|lease| text(lease, "/metadata/resourceVersion"));
+        let version = self.lease(cluster).map(|lease| text(lease, "/metadata/resourceVersion"));
         if version.is_some_and(|version| version != self.lock_written.0) {
             self.lock_written = (version.unwrap_or_default().to_owned(), cluster.clock_ms);
         }
@@ -489,15 +473,12 @@ impl SafetyMonitor {
 
     /// Rule 8: PVCs in a `retain` tier are not deleted. A removed member's PVC may be deleted, but its volume must remain.
     fn check_retained_claims(&mut self, cluster: &SimCluster) {
-        let volume_of =
-            |name: &str| cluster.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name));
         let mut deleted = BTreeSet::new();
-        for (claim, (uid, volume)) in &self.retained_claims {
-            let live = cluster.get(claim).map(|live| text(live, "/metadata/uid"));
-            if live == Some(uid.as_str()) {
+        for (claim, (claim_uid, volume)) in &self.retained_claims {
+            if cluster.get(claim).map(uid) == Some(claim_uid.as_str()) {
                 continue;
             }
-            let stays = volume.is_empty() || volume_of(volume).is_some();
+            let stays = volume.is_empty() || cluster.volume(volume).is_some();
             if stays && self.deletable_claims.contains(claim) {
                 deleted.insert(claim.clone());
             } else {
@@ -511,11 +492,12 @@ impl SafetyMonitor {
             if !self.is_ours(claim) || !self.retained_tiers.contains(label(claim, LABEL_TIER)) {
                 continue;
             }
-            let uid = text(claim, "/metadata/uid").to_owned();
+            let claim_uid = uid(claim).to_owned();
             let name = text(claim, "/spec/volumeName");
-            let kept = self.retained_claims.entry(key.clone()).or_insert((uid, String::new()));
+            let kept =
+                self.retained_claims.entry(key.clone()).or_insert((claim_uid, String::new()));
             name.clone_into(&mut kept.1);
-            if !name.is_empty() && volume_of(name).is_none() {
+            if !name.is_empty() && cluster.volume(name).is_none() {
                 self.violations
                     .insert(format!("rule 8: {key} lost a volume that must be retained"));
             }

@@ -113,9 +113,7 @@ fn default_pod_spec(value: &mut Value, pointer: &str) {
     set_default(spec, &["terminationGracePeriodSeconds"], json!(30));
     set_default(spec, &["securityContext"], json!({}));
     for containers in ["/initContainers", "/containers"] {
-        for one in items_mut(spec, containers) {
-            default_container(one);
-        }
+        items_mut(spec, containers).for_each(default_container);
     }
     for volume in items_mut(spec, "/volumes") {
         canonicalize_quantity(volume, "/emptyDir/sizeLimit");

@@ -2,22 +2,22 @@
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 use tsinfra_model::k8s::fields::path::{covered_by, is_covered, touches};
 use tsinfra_model::k8s::fields::{merge, mismatched_fields, names};
-use tsinfra_model::k8s::object::{FIELD_MANAGER, Kind, Labels, ObjectKey};
+use tsinfra_model::k8s::object::{FIELD_MANAGER, Kind, ObjectKey};
 use tsinfra_model::observed::{LiveObject, ObjectVersion};
+use tsinfra_model::plan::actions::expansion;
 use tsinfra_model::plan::actions::update::PlannedUpdate;
-use tsinfra_model::plan::actions::{expansion, job, scale};
 
-use crate::sandbox::api_server::errors::SimApiError;
-use crate::sandbox::api_server::{defaults, services, validation};
-use crate::sandbox::cluster::{
-    SimCluster, fields_set_by, is_terminating, tracks_managers, transfer_ownership, uid,
+use crate::sandbox::api_server::{SimApiError, defaults, services, validation};
+use crate::sandbox::cluster::{SimCluster, fields_set_by, tracks_managers, transfer_ownership};
+use crate::sandbox::values::{
+    at, ensure_object, is_terminating, owner_uid, put, remove_field, text, uid,
 };
-use crate::sandbox::values::{at, ensure_object, list, put, remove_field, text};
 
 /// The metadata fields that only the server writes. They are dropped from requests.
 const SERVER_METADATA: [&str; 7] = [
@@ -97,7 +97,7 @@ pub(crate) fn update(
     let key = change.object;
     let live = cluster.objects.get(key).ok_or_else(|| not_found(key))?;
     let owned = live.own_fields(change.manifest);
-    if change.is_needed(&live.value, &owned).map_err(SimApiError::Stale)? {
+    if change.is_needed(&live.value, &owned).map_err(SimApiError::stale)? {
         // The Kubernetes client takes back the fields of a restored object in the same way.
         if let Some(restorers) = live.restorers() {
             let mut own = LiveObject::clone(live);
@@ -133,10 +133,8 @@ pub(crate) fn apply(
             paths.remove(path);
         }
     }
-    let has_other_owner = |path: &String| {
-        let mut others = managers.iter().filter(|(manager, _)| *manager != FIELD_MANAGER);
-        others.any(|(_, paths)| is_covered(paths, path))
-    };
+    let others = || managers.iter().filter(|(manager, _)| *manager != FIELD_MANAGER);
+    let has_other_owner = |path: &String| others().any(|(_, paths)| is_covered(paths, path));
     // The owner of an empty map does not own the entries that other managers add.
     let names = LazyCell::new(|| names(&live.value));
     let has_entries = |path: &&String| covered_by(&names, path).any(|name| name != *path);
@@ -145,10 +143,9 @@ pub(crate) fn apply(
     let dropped = dropped.filter(|path| !has_other_owner(path) && !has_entries(path));
     // An object in a pod template that no manager sets any more is removed whole, with the defaults inside it.
     let is_abandoned = |outer: &&str| {
-        let mut others = managers.iter().filter(|(manager, _)| *manager != FIELD_MANAGER);
         outer.starts_with(".spec.template.spec.")
             && !touches(&applied_fields, outer)
-            && !others.any(|(_, paths)| touches(paths, outer))
+            && !others().any(|(_, paths)| touches(paths, outer))
     };
     let outermost = |path: &String| {
         let mut outer = path.match_indices('.').map(|(end, _)| &path[..end]);
@@ -185,50 +182,26 @@ pub(crate) fn edit(
 }
 
 /// Patches an object as tsinfra. `patch` computes the merge patch from the live object, or returns `None` for no change.
-pub(crate) fn patch_with(
+pub(crate) fn patch_with<E: Display>(
     cluster: &mut SimCluster,
     key: &ObjectKey,
-    patch: impl FnOnce(&Value) -> Result<Option<Value>, String>,
+    patch: impl FnOnce(&Value) -> Result<Option<Value>, E>,
 ) -> Result<(), SimApiError> {
     let live = cluster.get(key).ok_or_else(|| not_found(key))?;
-    match patch(live).map_err(SimApiError::Stale)? {
+    match patch(live).map_err(SimApiError::stale)? {
         Some(patch) => edit(cluster, key, FIELD_MANAGER, &patch),
         None => Ok(()),
     }
 }
 
-/// Deletes an object, with a UID precondition. Succeeds if it is already deleted.
-pub(crate) fn delete(
+/// Deletes an object if it meets a precondition. Succeeds if it is already deleted.
+pub(crate) fn delete<T, E: Display>(
     cluster: &mut SimCluster,
     key: &ObjectKey,
-    expected_uid: &str,
+    precondition: impl FnOnce(&Value) -> Result<T, E>,
 ) -> Result<(), SimApiError> {
     let Some(live) = cluster.get(key) else { return Ok(()) };
-    check_uid(key, live, expected_uid)?;
-    begin_deletion(cluster, key);
-    Ok(())
-}
-
-/// Deletes a finished helper Job. Succeeds if it is already deleted.
-pub(crate) fn delete_job(
-    cluster: &mut SimCluster,
-    key: &ObjectKey,
-    labels: &Labels,
-) -> Result<(), SimApiError> {
-    let Some(live) = cluster.get(key) else { return Ok(()) };
-    job::completed_uid(key, live, labels).map_err(SimApiError::Stale)?;
-    begin_deletion(cluster, key);
-    Ok(())
-}
-
-/// Deletes a StatefulSet that has no pods. Succeeds if it is already deleted.
-pub(crate) fn delete_empty_stateful_set(
-    cluster: &mut SimCluster,
-    key: &ObjectKey,
-    expected_uid: &str,
-) -> Result<(), SimApiError> {
-    let Some(live) = cluster.get(key) else { return Ok(()) };
-    scale::check_scaled_to_zero(key, live, expected_uid).map_err(SimApiError::Stale)?;
+    precondition(live).map_err(SimApiError::stale)?;
     begin_deletion(cluster, key);
     Ok(())
 }
@@ -245,7 +218,7 @@ pub(crate) fn orphan(
     if uid(live) == expected_uid && is_terminating(live) {
         return Ok(());
     }
-    expansion::check_orphan(key, live, expected_uid, generation).map_err(SimApiError::Stale)?;
+    expansion::check_orphan(key, live, expected_uid, generation).map_err(SimApiError::stale)?;
     begin_orphan_deletion(cluster, key);
     Ok(())
 }
@@ -268,9 +241,7 @@ pub(crate) fn begin_deletion(cluster: &mut SimCluster, key: &ObjectKey) {
     if key.kind == Kind::ConfigMap {
         // The garbage collector deletes the lists of backups together with the stack's state.
         let owner = cluster.get(key).map(uid);
-        let is_owned = |_: &ObjectKey, config_map: &Value| {
-            Some(text(config_map, "/metadata/ownerReferences/0/uid")) == owner
-        };
+        let is_owned = |_: &ObjectKey, config_map: &Value| Some(owner_uid(config_map)) == owner;
         cluster
             .keys_where(Kind::ConfigMap, is_owned)
             .iter()
@@ -401,11 +372,4 @@ pub(crate) fn check_uid(key: &ObjectKey, live: &Value, expected: &str) -> Result
         key.name,
         uid(live)
     )))
-}
-
-pub(crate) fn pod_claims(pod_key: &ObjectKey, pod: &Value) -> Vec<ObjectKey> {
-    let names = list(pod, "/spec/volumes").iter();
-    let names = names.filter_map(|volume| at(volume, "/persistentVolumeClaim/claimName").as_str());
-    let namespace = pod_key.namespace.as_deref().unwrap_or_default();
-    names.map(|name| ObjectKey::namespaced(Kind::PersistentVolumeClaim, namespace, name)).collect()
 }

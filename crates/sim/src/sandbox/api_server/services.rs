@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 
-use crate::sandbox::api_server::errors::SimApiError;
+use crate::sandbox::api_server::SimApiError;
 use crate::sandbox::api_server::validation::invalid;
 use crate::sandbox::cluster::SimCluster;
 use crate::sandbox::values::{at, items_mut, list, put, remove_field, text};

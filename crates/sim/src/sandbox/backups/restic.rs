@@ -11,6 +11,7 @@ use tsinfra_model::k8s::object::ObjectKey;
 
 use super::state::{SimBackups, SimFiles, SimRepository, SimSnapshot, SimWorker, size};
 use crate::sandbox::cluster::SimCluster;
+use crate::sandbox::databases::SimDataError;
 
 const BYTES_PER_MS: u64 = 100 * 1024;
 
@@ -20,11 +21,30 @@ const TRANSFER_MAX_MS: u64 = 60_000;
 /// The age at which `restic unlock` removes the lock of another host.
 const STALE_LOCK_MS: u64 = 1_800_000;
 
-const UNREACHABLE: &str = "Fatal: dial tcp: connection refused (simulated failure)";
-const CORRUPT: &str = "Fatal: ciphertext verification failed (simulated failure)";
+/// A failure of restic, with its error output.
+#[derive(Debug, thiserror::Error)]
+enum SimResticError {
+    #[error("Fatal: dial tcp: connection refused (simulated failure)")]
+    Unreachable,
+    #[error("Fatal: ciphertext verification failed (simulated failure)")]
+    Corrupt,
+    #[error("Fatal: repository does not exist")]
+    NoRepository,
+    #[error("Fatal: no matching ID found for prefix \"{0}\"")]
+    NoSnapshot(String),
+    #[error("repository is already locked by PID 7 on {host}")]
+    Locked { host: String },
+}
 
-/// An exit code, and the error output.
-type Failure = (i64, String);
+impl SimResticError {
+    fn exit_code(&self) -> i64 {
+        match self {
+            Self::NoRepository => NO_REPOSITORY,
+            Self::Locked { .. } => LOCKED,
+            Self::Unreachable | Self::Corrupt | Self::NoSnapshot(_) => 1,
+        }
+    }
+}
 
 fn transfer_ms(bytes: u64) -> u64 {
     (bytes / BYTES_PER_MS).min(TRANSFER_MAX_MS)
@@ -68,46 +88,54 @@ pub(super) fn run(
     cluster: &mut SimCluster,
     pod: &ObjectKey,
     command: &WorkerCommand,
-) -> Result<CommandOutput, String> {
+) -> Result<CommandOutput, SimDataError> {
     let now = cluster.clock_ms;
-    let worker = cluster.backups.workers.get_mut(pod).ok_or("the container is not running")?;
+    let worker = cluster.backups.workers.get_mut(pod).ok_or(SimDataError::WorkerStopped)?;
     let result = if *command == WorkerCommand::Heartbeat {
         worker.heartbeat_ms = now;
-        Ok(worker.transfer.map(|transfer| progress(transfer, now)).unwrap_or_default())
+        Ok(worker
+            .transfer
+            .map(|(start_ms, bytes)| progress(bytes, now.saturating_sub(start_ms)))
+            .unwrap_or_default())
     } else {
         worker.transfer = None;
-        let (worker, uid) = (worker.clone(), cluster.next_uid());
-        execute(&mut cluster.backups, &worker, command, (now, &hex(&Sha256::digest(uid))))
+        let worker = worker.clone();
+        execute(cluster, &worker, command)
     };
     Ok(match result {
         Ok(stdout) => CommandOutput { exit_code: 0, stdout, stderr: String::new() },
-        Err((exit_code, stderr)) => CommandOutput { exit_code, stdout: String::new(), stderr },
+        Err(error) => {
+            let (exit_code, stderr) = (error.exit_code(), error.to_string());
+            CommandOutput { exit_code, stdout: String::new(), stderr }
+        }
     })
 }
 
-fn progress((start_ms, bytes): (u64, u64), now: u64) -> String {
-    let (elapsed, duration) = (now.saturating_sub(start_ms), transfer_ms(bytes).max(1));
-    let done = (bytes / duration).saturating_mul(elapsed).min(bytes);
-    json!({ "bytes_done": done, "total_bytes": bytes, "seconds_elapsed": elapsed / 1000 })
+fn progress(bytes: u64, elapsed_ms: u64) -> String {
+    let done = (bytes / transfer_ms(bytes).max(1)).saturating_mul(elapsed_ms).min(bytes);
+    json!({ "bytes_done": done, "total_bytes": bytes, "seconds_elapsed": elapsed_ms / 1000 })
         .to_string()
 }
 
-/// `id` is the ID for a new snapshot.
 fn execute(
-    backups: &mut SimBackups,
+    cluster: &mut SimCluster,
     worker: &SimWorker,
     command: &WorkerCommand,
-    (now, id): (u64, &str),
-) -> Result<String, Failure> {
+) -> Result<String, SimResticError> {
+    // Every command uses up a UID, which becomes the ID of a new snapshot.
+    let id = &hex(&Sha256::digest(cluster.next_uid()));
+    let (now, backups) = (cluster.clock_ms, &mut *cluster.backups);
     let key = worker.staging.clone().unwrap_or_default();
     let mut staging = backups.staging.get(&key).cloned().unwrap_or_default();
     let is_corrupt = backups.is_corrupt;
-    let missing = |id: &str| (1, format!("Fatal: no matching ID found for prefix \"{id}\""));
+    let missing = |id: &str| SimResticError::NoSnapshot(id.to_owned());
     let mut output = String::new();
     match command {
         WorkerCommand::Heartbeat => {}
         WorkerCommand::Marks => output.extend(staging.marks.iter().map(|mark| format!("{mark}\n"))),
-        WorkerCommand::Mark(name) => drop(staging.marks.insert(name.clone())),
+        WorkerCommand::Mark(name) => {
+            staging.marks.insert(name.clone());
+        }
         WorkerCommand::Unmark => staging.marks.clear(),
         WorkerCommand::Open { create } => {
             let locks = &mut open(backups, worker, *create)?.locks;
@@ -134,7 +162,7 @@ fn execute(
             let rows = stored.and_then(|snapshot| snapshot.files.get(directory));
             let rows = rows.ok_or_else(|| missing(&format!("{snapshot}:files/{directory}")))?;
             if is_corrupt && !rows.is_empty() {
-                return Err((1, CORRUPT.to_owned()));
+                return Err(SimResticError::Corrupt);
             }
             staging.files = [(directory.clone(), rows.clone())].into();
         }
@@ -146,11 +174,13 @@ fn execute(
             let repository = exclusive(open(backups, worker, false)?)?;
             repository.snapshots.retain(|id, _| !snapshots.contains(id));
         }
-        WorkerCommand::Prune => drop(exclusive(open(backups, worker, false)?)?),
+        WorkerCommand::Prune => {
+            exclusive(open(backups, worker, false)?)?;
+        }
         WorkerCommand::Check => {
             open(backups, worker, false)?;
             if is_corrupt {
-                return Err((1, CORRUPT.to_owned()));
+                return Err(SimResticError::Corrupt);
             }
         }
     }
@@ -164,22 +194,22 @@ fn open<'a>(
     backups: &'a mut SimBackups,
     worker: &SimWorker,
     create: bool,
-) -> Result<&'a mut SimRepository, Failure> {
+) -> Result<&'a mut SimRepository, SimResticError> {
     if backups.is_unreachable {
-        return Err((1, UNREACHABLE.to_owned()));
+        return Err(SimResticError::Unreachable);
     }
     if create {
         backups.repositories.entry(worker.repository.clone()).or_default();
     }
-    let missing = || (NO_REPOSITORY, "Fatal: repository does not exist".to_owned());
-    let repository = backups.repositories.get_mut(&worker.repository).ok_or_else(missing)?;
+    let repository =
+        backups.repositories.get_mut(&worker.repository).ok_or(SimResticError::NoRepository)?;
     repository.locks.remove(&worker.host);
     Ok(repository)
 }
 
-fn exclusive(repository: &mut SimRepository) -> Result<&mut SimRepository, Failure> {
+fn exclusive(repository: &mut SimRepository) -> Result<&mut SimRepository, SimResticError> {
     match repository.locks.keys().next() {
-        Some(host) => Err((LOCKED, format!("repository is already locked by PID 7 on {host}"))),
+        Some(host) => Err(SimResticError::Locked { host: host.clone() }),
         None => Ok(repository),
     }
 }

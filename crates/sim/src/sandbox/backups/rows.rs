@@ -17,10 +17,11 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{DatabaseScope, DatabaseView};
 
 use super::state::{SimRows, SimSeries};
-use crate::sandbox::api_server::requests::pod_claims;
-use crate::sandbox::cluster::{EPOCH_SECONDS, SimCluster};
+use crate::sandbox::cluster::{EPOCH_SECONDS, SimCluster, database_key};
 use crate::sandbox::databases;
+use crate::sandbox::databases::SimDataError;
 use crate::sandbox::directories::claim_data_id;
+use crate::sandbox::values::pod_claims;
 
 const TICKS_PER_SECOND: i64 = 1000;
 
@@ -35,9 +36,10 @@ const DEFAULT_DATABASE: &str = "defaultdb";
 
 pub(super) fn serve(
     cluster: &mut SimCluster,
-    (scope, view): (&DatabaseScope, &DatabaseView),
+    scope: &DatabaseScope,
+    view: &DatabaseView,
     request: &DataRequest<'_>,
-) -> Result<DataResponse, String> {
+) -> Result<DataResponse, SimDataError> {
     if let DataRequest::Operate(_, member, DataOperation::Clean) = request {
         let staging = staging(cluster, scope, member)?;
         cluster.backups.clean(Some(&staging));
@@ -45,10 +47,10 @@ pub(super) fn serve(
     }
     let topology = match view {
         DatabaseView::Available(topology) => topology,
-        DatabaseView::Unreachable { why } => return Err(why.to_string()),
-        _ => return Err("no member is ready".to_owned()),
+        DatabaseView::Unreachable { why } => return Err(SimDataError::database(why)),
+        DatabaseView::Absent => return Err(SimDataError::NoReadyMember),
     };
-    let key = format!("{}/{}/{}", scope.namespace, scope.cluster, topology.cluster_id);
+    let key = rows_key(scope, topology);
     if !cluster.backups.rows.contains_key(&key) {
         let loaded = derive(cluster, scope, topology)?;
         if !loaded.is_empty() {
@@ -70,7 +72,7 @@ pub(super) fn serve(
             DataResponse::Fingerprint(all.collect())
         }
         DataRequest::Operate(_, member, operation) => {
-            operate(cluster, (scope, topology, &key), member, operation)?;
+            operate(cluster, scope, topology, member, operation)?;
             DataResponse::Operate
         }
         DataRequest::Definitions(_)
@@ -85,6 +87,11 @@ pub(super) fn serve(
     })
 }
 
+/// Returns the key of a database cluster in `SimBackups::rows`.
+fn rows_key(scope: &DatabaseScope, topology: &Topology) -> String {
+    format!("{}/{}/{}", scope.namespace, scope.cluster, topology.cluster_id)
+}
+
 fn listed(topology: &Topology) -> BTreeSet<&String> {
     topology.databases.keys().chain(topology.database_options.keys()).collect()
 }
@@ -94,18 +101,18 @@ fn derive(
     cluster: &SimCluster,
     scope: &DatabaseScope,
     topology: &Topology,
-) -> Result<BTreeMap<String, SimRows>, String> {
+) -> Result<BTreeMap<String, SimRows>, SimDataError> {
     let mut all: BTreeMap<String, SimRows> = BTreeMap::new();
     let mut add = |database: &str, id: i64, bytes: u64| {
         let (start, end) = (EPOCH_SECONDS - HISTORY_SECONDS, EPOCH_SECONDS);
         let series = SimSeries { start, end, value: id, bytes };
         all.entry(database.to_owned()).or_default().insert(format!("sensor{id}"), series);
     };
-    let sim = cluster.databases.get(&format!("{}/{}", scope.namespace, scope.cluster));
+    let sim = cluster.database(&scope.namespace, &scope.cluster);
     if let Some((count, bytes)) = sim.and_then(|sim| sim.loaded_ranges()) {
-        let mut in_turn = topology.databases.keys().cycle();
+        let mut round_robin = topology.databases.keys().cycle();
         for id in 0..count.cast_signed() {
-            add(in_turn.next().map_or(DEFAULT_DATABASE, |name| name), id, bytes);
+            add(round_robin.next().map_or(DEFAULT_DATABASE, |name| name), id, bytes);
         }
         return Ok(all);
     }
@@ -153,7 +160,7 @@ fn staging(
     cluster: &SimCluster,
     scope: &DatabaseScope,
     member: &MemberHandle,
-) -> Result<String, String> {
+) -> Result<String, SimDataError> {
     let find = || {
         let pod = cluster.get(&member.pod).filter(|_| cluster.is_serving(&member.pod))?;
         let directory =
@@ -166,18 +173,20 @@ fn staging(
         };
         claim_data_id(cluster, pod, &claim)
     };
-    find().ok_or_else(|| format!("{} is not running", member.pod.name))
+    find().ok_or_else(|| SimDataError::MemberStopped { pod: member.pod.name.clone() })
 }
 
 fn operate(
     cluster: &mut SimCluster,
-    (scope, topology, key): (&DatabaseScope, &Topology, &str),
+    scope: &DatabaseScope,
+    topology: &Topology,
     member: &MemberHandle,
     operation: DataOperation<'_>,
-) -> Result<(), String> {
+) -> Result<(), SimDataError> {
     let staging = staging(cluster, scope, member)?;
-    let name = format!("{}/{}", scope.namespace, scope.cluster);
-    let sim = cluster.databases.get_mut(&name).ok_or("the database is not running")?;
+    let name = database_key(&scope.namespace, &scope.cluster);
+    let sim = cluster.databases.get_mut(&name).ok_or(SimDataError::DatabaseStopped)?;
+    let key = &rows_key(scope, topology);
     let backups = &mut *cluster.backups;
     match operation {
         DataOperation::Export(units, _) => {
@@ -191,7 +200,7 @@ fn operate(
         }
         DataOperation::Define { database, definitions: [definition] } if !database.is_empty() => {
             let groups = definition.statement("", "").text.parse().unwrap_or_default();
-            sim.restore_database(database, groups)?;
+            sim.restore_database(database, groups).map_err(SimDataError::database)?;
             // Without this entry, the empty regions of the new database would count as loaded.
             let rows = backups.rows.entry(key.to_owned()).or_default();
             rows.entry(database.to_owned()).or_default();
@@ -202,12 +211,14 @@ fn operate(
                 .staging
                 .get(&staging)
                 .and_then(|staging| staging.files.get(&unit.directory));
-            let file = file.ok_or_else(|| format!("files/{} does not exist", unit.directory))?;
+            let file = file
+                .ok_or_else(|| SimDataError::MissingFiles { directory: unit.directory.clone() })?;
             let rows = backups.rows.entry(key.to_owned()).or_default();
             let rows = rows.entry(target.name.clone()).or_default();
             for (name, series) in file {
                 if !rows.contains_key(name) {
-                    sim.restore_region(&target.name, series.bytes)?;
+                    sim.restore_region(&target.name, series.bytes)
+                        .map_err(SimDataError::database)?;
                 }
                 rows.insert(name.clone(), series.clone());
             }

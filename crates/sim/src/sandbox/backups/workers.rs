@@ -6,10 +6,10 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey};
 
 use super::state::SimWorker;
 use crate::sandbox::api_server::requests;
-use crate::sandbox::cluster::{PodStage, SimCluster, is_terminating, uid};
+use crate::sandbox::cluster::{PodStage, SimCluster};
 use crate::sandbox::controllers::{jobs, nodes};
 use crate::sandbox::directories::claim_data_id;
-use crate::sandbox::values::{at, list, text};
+use crate::sandbox::values::{at, is_terminating, list, text, uid};
 
 /// The time without a heartbeat after which `worker.sh` exits.
 const HEARTBEAT_TIMEOUT_MS: u64 = 120_000;
@@ -46,13 +46,13 @@ pub(crate) fn start(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
 /// Kills a pod's script, which leaves its staging files and its repository lock behind.
 pub(crate) fn kill(cluster: &mut SimCluster, key: &ObjectKey) {
     cluster.backups.workers.remove(key);
-    nodes::exit_containers(cluster, key, (137, None));
+    nodes::exit_containers(cluster, key, 137, None);
 }
 
 /// Ends the scripts that are terminated or have no heartbeat, and deletes the Jobs that have expired or lost their owner.
 pub(crate) fn run(cluster: &mut SimCluster) {
     for (key, worker) in cluster.backups.workers.clone() {
-        let stage = cluster.pods.get(&key).map(|lifecycle| lifecycle.stage);
+        let stage = cluster.pod_stage(&key);
         let is_abandoned = cluster.clock_ms >= worker.heartbeat_ms + HEARTBEAT_TIMEOUT_MS;
         if stage.is_none() {
             // The pod was force-deleted, or its node was.
@@ -64,7 +64,7 @@ pub(crate) fn run(cluster: &mut SimCluster) {
                 repository.locks.remove(&worker.host);
             }
             if !cluster.get(&key).is_some_and(is_terminating) {
-                nodes::exit_containers(cluster, &key, (0, None));
+                nodes::exit_containers(cluster, &key, 0, None);
             }
         }
     }

@@ -7,11 +7,7 @@ use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 
 use crate::sandbox::api_server::selectors::matches_selector;
 use crate::sandbox::cluster::SimCluster;
-use crate::sandbox::controllers::stateful_sets::is_ready;
-use crate::sandbox::values::at;
-
-/// The kinds whose changes affect a budget's status.
-pub(crate) const WATCHED: &[Kind] = &[Kind::PodDisruptionBudget, Kind::Pod];
+use crate::sandbox::values::{at, is_ready};
 
 pub(crate) fn run(cluster: &mut SimCluster) {
     // Index pods by cluster, so that a budget for one cluster need not scan all pods.

@@ -8,9 +8,11 @@ use tsinfra_model::plan::actions::job;
 
 use crate::sandbox::api_server::requests;
 use crate::sandbox::backups::workers;
-use crate::sandbox::cluster::{SimCluster, is_terminating, uid};
-use crate::sandbox::controllers::stateful_sets::{CONTROLLER_MANAGER, owner_uid};
-use crate::sandbox::values::{at, list, put, text};
+use crate::sandbox::cluster::SimCluster;
+use crate::sandbox::controllers::stateful_sets::CONTROLLER_MANAGER;
+use crate::sandbox::values::{
+    at, is_terminating, list, owner_references, owner_uid, put, text, uid,
+};
 
 pub(crate) fn run(cluster: &mut SimCluster) {
     workers::run(cluster);
@@ -33,9 +35,6 @@ pub(crate) fn is_job_pod(pod: &Value) -> bool {
 }
 
 fn reconcile(cluster: &mut SimCluster, key: &ObjectKey, job: &Value) {
-    if at(job, "/spec/suspend") == true {
-        return;
-    }
     if at(job, "/status/startTime").is_null() {
         cluster.set_status(key, &["startTime"], json!(cluster.timestamp()));
         return;
@@ -48,38 +47,28 @@ fn reconcile(cluster: &mut SimCluster, key: &ObjectKey, job: &Value) {
     if pods.iter().any(|pod| phase(pod) == "Succeeded") {
         let time = cluster.timestamp();
         cluster.set_status(key, &["completionTime"], json!(time));
-        finish(
-            cluster,
-            key,
-            "Complete",
-            ("CompletionsReached", "Reached expected number of succeeded pods"),
-        );
+        let message = "Reached expected number of succeeded pods";
+        finish(cluster, key, "Complete", "CompletionsReached", message);
         return;
     }
     let deadline = at(job, "/spec/activeDeadlineSeconds").as_i64();
     let is_past_deadline = deadline
         .is_some_and(|seconds| cluster.seconds_since(text(job, "/status/startTime")) >= seconds);
     if failed as u64 > at(job, "/spec/backoffLimit").as_u64().unwrap_or(6) {
-        let reason = ("BackoffLimitExceeded", "Job has reached the specified backoff limit");
-        finish(cluster, key, "Failed", reason);
+        let message = "Job has reached the specified backoff limit";
+        finish(cluster, key, "Failed", "BackoffLimitExceeded", message);
     } else if is_past_deadline {
-        for pod in
-            pods.iter().filter(|pod| !cluster.is_terminating(pod)).cloned().collect::<Vec<_>>()
-        {
-            requests::begin_deletion(cluster, &pod);
+        for pod in &pods {
+            requests::begin_deletion(cluster, pod);
         }
-        finish(
-            cluster,
-            key,
-            "Failed",
-            ("DeadlineExceeded", "Job was active longer than specified deadline"),
-        );
+        let message = "Job was active longer than specified deadline";
+        finish(cluster, key, "Failed", "DeadlineExceeded", message);
     } else if pods.len() == failed {
         create_pod(cluster, key, job, failed);
     }
 }
 
-fn finish(cluster: &mut SimCluster, key: &ObjectKey, kind: &str, (reason, message): (&str, &str)) {
+fn finish(cluster: &mut SimCluster, key: &ObjectKey, kind: &str, reason: &str, message: &str) {
     let mut condition =
         json!({ "type": kind, "status": "True", "reason": reason, "message": message });
     if cluster.get(key).is_some_and(workers::is_worker) {
@@ -101,15 +90,10 @@ fn create_pod(cluster: &mut SimCluster, key: &ObjectKey, job: &Value, number: us
     }
     let mut pod = json!({ "metadata": at(template, "/metadata"), "spec": at(template, "/spec") });
     put(&mut pod, &["metadata", "labels", LABEL_JOB], json!(key.name));
-    let owner = json!([{
-        "apiVersion": Kind::Job.api_version(), "kind": Kind::Job.as_str(), "name": key.name,
-        "uid": uid(job), "controller": true, "blockOwnerDeletion": true,
-    }]);
-    put(&mut pod, &["metadata", "ownerReferences"], owner);
+    put(&mut pod, &["metadata", "ownerReferences"], owner_references(key, job));
     let pod_key = ObjectKey::namespaced(Kind::Pod, namespace, name);
     if let Err(error) = requests::create(cluster, &pod_key, &pod, CONTROLLER_MANAGER) {
-        let reason = tsinfra_model::world::WriteError::from(error);
-        cluster.warn(key, "FailedCreate", &format!("Error creating: {reason}"));
+        cluster.warn(key, "FailedCreate", &format!("Error creating: {error}"));
     }
 }
 

@@ -4,15 +4,19 @@ use std::collections::BTreeSet;
 
 use db_engine::simulated::{RemovalReaction, Simulated};
 use serde_json::{Value, json};
-use tsinfra_model::k8s::object::{Kind, Labels, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, Labels, ObjectKey};
 
-use crate::sandbox::api_server::errors::SimApiError;
+use crate::sandbox::api_server::SimApiError;
 use crate::sandbox::api_server::requests::check_uid;
+use crate::sandbox::api_server::selectors::topology_domain;
 use crate::sandbox::backups::workers;
-use crate::sandbox::cluster::{PodLifecycle, PodStage, SimCluster, is_terminating, uid};
+use crate::sandbox::cluster::{PodLifecycle, PodStage, SimCluster};
 use crate::sandbox::controllers::jobs;
-use crate::sandbox::values::{at, items_mut, list, put, remove_field, text};
-use crate::sandbox::{databases, directories, replication};
+use crate::sandbox::databases::SimMember;
+use crate::sandbox::values::{
+    at, is_terminating, items_mut, list, node_name, put, remove_field, text, uid,
+};
+use crate::sandbox::{databases, directories};
 
 /// An image pull fails if the image tag contains this string. For demos and tests.
 const NO_SUCH_IMAGE: &str = "does-not-exist";
@@ -73,10 +77,7 @@ pub(crate) fn run(cluster: &mut SimCluster) {
         return;
     }
     let is_busy = |key: &ObjectKey, pod: &Value| {
-        let is_stable = |lifecycle: &PodLifecycle| {
-            matches!(lifecycle.stage, PodStage::Ready | PodStage::Exited)
-        };
-        !cluster.pods.get(key).is_some_and(is_stable) || is_terminating(pod)
+        !cluster.pod_stage(key).is_some_and(PodStage::is_stable) || is_terminating(pod)
     };
     let busy = cluster.keys_where(Kind::Pod, is_busy);
     if busy.is_empty() {
@@ -89,7 +90,7 @@ pub(crate) fn run(cluster: &mut SimCluster) {
         let due_ms = due_ms(cluster.pods.get(&key), pod);
         first_due_ms = first_due_ms.min(due_ms);
         if cluster.clock_ms < due_ms
-            || cluster.faults.is_unreachable(text(pod, "/spec/nodeName"), cluster.clock_ms)
+            || cluster.faults.is_unreachable(node_name(pod), cluster.clock_ms)
         {
             continue;
         }
@@ -102,7 +103,7 @@ pub(crate) fn run(cluster: &mut SimCluster) {
 fn due_ms(lifecycle: Option<&PodLifecycle>, pod: &Value) -> u64 {
     let terminating = is_terminating(pod);
     let Some(lifecycle) = lifecycle else {
-        let has_no_node = text(pod, "/spec/nodeName").is_empty();
+        let has_no_node = node_name(pod).is_empty();
         return if has_no_node && !terminating { u64::MAX } else { 0 };
     };
     let duration_ms = match lifecycle.stage {
@@ -161,7 +162,7 @@ pub(crate) fn remove_pods_of_deleted_nodes(cluster: &mut SimCluster) {
     let nodes: BTreeSet<&str> =
         cluster.of_kind(Kind::Node).map(|(key, _)| key.name.as_str()).collect();
     let is_lost = |_: &ObjectKey, pod: &Value| {
-        let node = text(pod, "/spec/nodeName");
+        let node = node_name(pod);
         !node.is_empty() && !nodes.contains(node)
     };
     for key in cluster.keys_where(Kind::Pod, is_lost) {
@@ -172,17 +173,14 @@ pub(crate) fn remove_pods_of_deleted_nodes(cluster: &mut SimCluster) {
 /// Advances a pod to its next lifecycle stage. The caller has checked that the current stage's time is over.
 fn advance(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
     let now = cluster.clock_ms;
-    let Some(lifecycle) = cluster.pods.get(key).copied() else {
-        if let Err(message) = directories::mount(cluster, key, pod) {
+    let Some(stage) = cluster.pod_stage(key) else {
+        if let Err(error) = directories::mount(cluster, key, pod) {
             write_status(cluster, key, PodStage::Pulling, None);
-            cluster.warn(key, "FailedMount", &message);
+            cluster.warn(key, "FailedMount", &error.to_string());
             return;
         }
-        let stage = if missing_images(cluster, pod).is_empty() {
-            PodStage::Initializing
-        } else {
-            PodStage::Pulling
-        };
+        let stage =
+            if has_images(cluster, pod) { PodStage::Initializing } else { PodStage::Pulling };
         enter_stage(cluster, key, stage);
         databases::notify_dns_added(cluster, key, pod);
         return;
@@ -190,17 +188,13 @@ fn advance(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
     if cluster.faults.blocks_start(key, pod, now) {
         return;
     }
-    match lifecycle.stage {
+    match stage {
         PodStage::Pulling => finish_pull(cluster, key, pod),
         PodStage::PullFailed => {
             if let Some(image) = unavailable_image(pod) {
                 let message = format!("Back-off pulling image \"{image}\"");
-                write_status(
-                    cluster,
-                    key,
-                    PodStage::PullFailed,
-                    Some(("ImagePullBackOff", &message)),
-                );
+                let waiting = WaitingState { reason: "ImagePullBackOff", message: &message };
+                write_status(cluster, key, PodStage::PullFailed, Some(waiting));
                 cluster.warn(key, "Failed", "Error: ImagePullBackOff");
             }
         }
@@ -213,8 +207,10 @@ fn advance(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
             databases::notify_started(cluster, key, pod);
         }
         PodStage::Starting if jobs::is_job_pod(pod) && !workers::is_worker(pod) => {
-            let error = directories::run_helper_task(cluster, pod).err();
-            exit_containers(cluster, key, (i64::from(error.is_some()), error));
+            match directories::run_helper_task(cluster, pod) {
+                Ok(()) => exit_containers(cluster, key, 0, None),
+                Err(error) => exit_containers(cluster, key, 1, Some(error.to_string())),
+            }
         }
         PodStage::Starting if databases::is_responding(cluster, key, pod) => {
             enter_stage(cluster, key, PodStage::Ready)
@@ -226,8 +222,7 @@ fn advance(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
 
 /// Crashes a pod's containers. Returns whether they were running.
 pub(crate) fn crash_containers(cluster: &mut SimCluster, key: &ObjectKey) -> bool {
-    let running = cluster.pods.get(key).map(|lifecycle| lifecycle.stage);
-    if !matches!(running, Some(PodStage::Starting | PodStage::Ready)) {
+    if !cluster.pod_stage(key).is_some_and(PodStage::is_running) {
         return false;
     }
     if cluster.get(key).is_some_and(workers::is_worker) {
@@ -235,8 +230,9 @@ pub(crate) fn crash_containers(cluster: &mut SimCluster, key: &ObjectKey) -> boo
         return true;
     }
     set_stage(cluster, key, PodStage::Initializing);
-    let message = ("CrashLoopBackOff", "back-off restarting failed container");
-    write_status(cluster, key, PodStage::Initializing, Some(message));
+    let message = "back-off restarting failed container";
+    let waiting = WaitingState { reason: "CrashLoopBackOff", message };
+    write_status(cluster, key, PodStage::Initializing, Some(waiting));
     let killed = json!({ "exitCode": 137, "reason": "Error", "finishedAt": cluster.timestamp() });
     cluster.modify("kubelet", key, |pod| {
         for container in items_mut(pod, "/status/containerStatuses") {
@@ -262,8 +258,7 @@ pub(crate) fn restart_in_place(
     let pod = cluster.get_shared(key).filter(|pod| uid(&pod.value) == expected_uid);
     let pod =
         pod.ok_or_else(|| SimApiError::Stale(format!("{key} has been deleted or replaced")))?;
-    let stage = cluster.pods.get(key).map(|lifecycle| lifecycle.stage);
-    if !is_terminating(&pod.value) && matches!(stage, Some(PodStage::Starting | PodStage::Ready)) {
+    if !is_terminating(&pod.value) && cluster.pod_stage(key).is_some_and(PodStage::is_running) {
         databases::notify_exited(cluster, key, &pod.value);
         restart(cluster, key);
     }
@@ -272,7 +267,7 @@ pub(crate) fn restart_in_place(
 
 /// Makes a pod fail its readiness probe while its containers keep running.
 pub(crate) fn fail_readiness(cluster: &mut SimCluster, key: &ObjectKey) {
-    if cluster.pods.get(key).is_some_and(|lifecycle| lifecycle.stage == PodStage::Ready) {
+    if cluster.pod_stage(key) == Some(PodStage::Ready) {
         enter_stage(cluster, key, PodStage::Starting);
     }
 }
@@ -293,22 +288,26 @@ fn unavailable_image(pod: &Value) -> Option<String> {
         .find(|image| image.rsplit_once(':').is_some_and(|(_, tag)| tag.contains(NO_SUCH_IMAGE)))
 }
 
-fn missing_images(cluster: &SimCluster, pod: &Value) -> Vec<String> {
-    let on_node = cluster.images.get(text(pod, "/spec/nodeName"));
-    let is_pulled = |image: &String| on_node.is_some_and(|images| images.contains(image));
-    images(pod).into_iter().filter(|image| !is_pulled(image)).collect()
+fn has_images(cluster: &SimCluster, pod: &Value) -> bool {
+    let pulled = cluster.images.get(node_name(pod));
+    images(pod).iter().all(|image| pulled.is_some_and(|pulled| pulled.contains(image)))
+}
+
+/// Records that a pod's node has the pod's images.
+pub(crate) fn store_images(cluster: &mut SimCluster, pod: &Value) {
+    cluster.images.entry(node_name(pod).to_owned()).or_default().extend(images(pod));
 }
 
 fn finish_pull(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
     if let Some(image) = unavailable_image(pod) {
         let message = format!("failed to pull and unpack image \"{image}\": {image}: not found");
         enter_stage(cluster, key, PodStage::PullFailed);
-        write_status(cluster, key, PodStage::PullFailed, Some(("ErrImagePull", &message)));
+        let waiting = WaitingState { reason: "ErrImagePull", message: &message };
+        write_status(cluster, key, PodStage::PullFailed, Some(waiting));
         cluster.warn(key, "Failed", &format!("Failed to pull image \"{image}\": {message}"));
         return;
     }
-    let node = text(pod, "/spec/nodeName").to_owned();
-    cluster.images.entry(node).or_default().extend(images(pod));
+    store_images(cluster, pod);
     enter_stage(cluster, key, PodStage::Initializing);
 }
 
@@ -341,7 +340,8 @@ fn force_remove_pod(cluster: &mut SimCluster, key: &ObjectKey) {
 pub(crate) fn exit_containers(
     cluster: &mut SimCluster,
     key: &ObjectKey,
-    (code, message): (i64, Option<String>),
+    code: i64,
+    message: Option<String>,
 ) {
     set_stage(cluster, key, PodStage::Exited);
     let (phase, reason) = if code == 0 { ("Succeeded", "Completed") } else { ("Failed", "Error") };
@@ -383,22 +383,28 @@ fn pass_startup_probe(cluster: &mut SimCluster, key: &ObjectKey) {
     }
 }
 
-/// Writes a pod's stage to its status, as a kubelet would. `waiting_reason` is the reason and message of a waiting
-/// container.
+/// Why a container is not running.
+#[derive(Clone, Copy)]
+struct WaitingState<'a> {
+    reason: &'a str,
+    message: &'a str,
+}
+
+/// Writes a pod's stage to its status, as a kubelet would.
 fn write_status(
     cluster: &mut SimCluster,
     key: &ObjectKey,
     stage: PodStage,
-    waiting_reason: Option<(&str, &str)>,
+    waiting: Option<WaitingState<'_>>,
 ) {
     let Some(live) = cluster.get_shared(key) else { return };
     let pod = &live.value;
     let now = cluster.timestamp();
-    let running = matches!(stage, PodStage::Starting | PodStage::Ready);
+    let running = stage.is_running();
     let ready = stage == PodStage::Ready;
-    let is = |yes: bool| if yes { "True" } else { "False" };
+    let status_of = |yes: bool| if yes { "True" } else { "False" };
     let containers = list(pod, "/spec/containers").iter().map(|container| {
-        let mut status = container_status(pod, container, waiting_reason);
+        let mut status = container_status(pod, container, waiting);
         let last = at(pod, "/status/containerStatuses/0/lastState");
         if !last.is_null() {
             put(&mut status, &["lastState"], last.clone());
@@ -413,10 +419,10 @@ fn write_status(
         status
     });
     let init_statuses = list(pod, "/spec/initContainers").iter().map(|container| {
-        let mut status = container_status(pod, container, waiting_reason);
+        let mut status = container_status(pod, container, waiting);
         if running {
             let mut done = json!({ "terminated": { "exitCode": 0, "reason": "Completed" } });
-            if let Some(message) = replication::unclean_stop_message(cluster, key, pod) {
+            if let Some(message) = databases::unclean_stop_message(cluster, key, pod) {
                 put(&mut done, &["terminated", "message"], json!(message));
             }
             put(&mut status, &["state"], done);
@@ -424,7 +430,8 @@ fn write_status(
         }
         status
     });
-    let unchanged = live.condition("Ready").filter(|condition| condition["status"] == is(ready));
+    let unchanged =
+        live.condition("Ready").filter(|condition| condition["status"] == status_of(ready));
     let ready_since =
         unchanged.and_then(|condition| condition["lastTransitionTime"].as_str()).unwrap_or(&now);
     let mut status = json!({
@@ -433,9 +440,9 @@ fn write_status(
         "podIP": at(pod, "/status/podIP"),
         "conditions": [
             { "type": "PodScheduled", "status": "True" },
-            { "type": "Initialized", "status": is(running) },
-            { "type": "ContainersReady", "status": is(ready) },
-            { "type": "Ready", "status": is(ready), "lastTransitionTime": ready_since },
+            { "type": "Initialized", "status": status_of(running) },
+            { "type": "ContainersReady", "status": status_of(ready) },
+            { "type": "Ready", "status": status_of(ready), "lastTransitionTime": ready_since },
         ],
         "containerStatuses": containers.collect::<Vec<_>>(),
     });
@@ -450,12 +457,14 @@ fn write_status(
 }
 
 /// Returns the status of a container that is not running yet.
-fn container_status(pod: &Value, container: &Value, waiting_reason: Option<(&str, &str)>) -> Value {
+fn container_status(pod: &Value, container: &Value, waiting: Option<WaitingState<'_>>) -> Value {
     let image = text(container, "/image");
     let has_init = !list(pod, "/spec/initContainers").is_empty();
     let default_reason = if has_init { "PodInitializing" } else { "ContainerCreating" };
-    let waiting = match waiting_reason {
-        Some((reason, message)) if unavailable_image(pod).is_none_or(|none| none == image) => {
+    let waiting = match waiting {
+        Some(WaitingState { reason, message })
+            if unavailable_image(pod).is_none_or(|failed| failed == image) =>
+        {
             json!({ "reason": reason, "message": message })
         }
         _ => json!({ "reason": default_reason }),
@@ -495,9 +504,9 @@ fn process_departures(cluster: &mut SimCluster) {
         .collect();
     for key in cluster.keys_where(Kind::Pod, |key, _| departing.contains(&key.name)) {
         let Some(live) = cluster.get_shared(&key) else { continue };
-        let Some((name, address)) = databases::member_address(&key, &live.value) else { continue };
-        let sim = cluster.databases.get(&name);
-        match sim.and_then(|sim| sim.removal_reaction(&address, now)) {
+        let Some(member) = SimMember::of(&key, &live.value) else { continue };
+        let sim = cluster.databases.get(&member.database);
+        match sim.and_then(|sim| sim.removal_reaction(&member.address, now)) {
             Some(RemovalReaction::Exits) => {
                 databases::notify_exited(cluster, &key, &live.value);
                 restart(cluster, &key);
@@ -506,4 +515,8 @@ fn process_departures(cluster: &mut SimCluster) {
             None => {}
         }
     }
+}
+
+pub(crate) fn zone_of(cluster: &SimCluster, node: &str) -> Option<String> {
+    topology_domain(cluster.node(node)?, LABEL_ZONE).map(str::to_owned)
 }

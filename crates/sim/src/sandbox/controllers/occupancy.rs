@@ -9,9 +9,8 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::quantity::parse_milli;
 
 use crate::sandbox::api_server::selectors::{matches_selector, topology_domain};
-use crate::sandbox::cluster::{SimCluster, is_terminating};
-use crate::sandbox::controllers::stateful_sets::owner_uid;
-use crate::sandbox::values::{at, list, text};
+use crate::sandbox::cluster::SimCluster;
+use crate::sandbox::values::{at, is_terminating, label, list, node_name, owner_uid, text};
 
 pub(crate) const REQUIRED_ANTI_AFFINITY: &str =
     "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution";
@@ -56,6 +55,7 @@ impl NodeUsage {
     }
 }
 
+/// Refers to the pod counts for one affinity term or spread constraint.
 pub(crate) struct CountHandle {
     cluster: String,
     index: usize,
@@ -72,7 +72,7 @@ struct SelectorCount {
 impl Occupancy {
     pub(crate) fn new(cluster: &SimCluster) -> Self {
         let mut all = Self::default();
-        for key in cluster.keys_where(Kind::Pod, |_, pod| !text(pod, "/spec/nodeName").is_empty()) {
+        for key in cluster.keys_where(Kind::Pod, |_, pod| !node_name(pod).is_empty()) {
             if let Some(pod) = cluster.get_shared(&key) {
                 all.add(cluster, &key, pod);
             }
@@ -114,9 +114,7 @@ impl Occupancy {
         &'a self,
         cluster: &'a SimCluster,
     ) -> impl Iterator<Item = &'a Value> {
-        self.ranking
-            .iter()
-            .filter_map(|(_, _, name)| cluster.get(&ObjectKey::cluster_scoped(Kind::Node, name)))
+        self.ranking.iter().filter_map(|(_, _, name)| cluster.node(name))
     }
 
     /// Returns the nodes with these hostnames, ordered like [`Self::emptiest_first`].
@@ -127,9 +125,7 @@ impl Occupancy {
     ) -> Vec<&'a Value> {
         let names = hosts.iter().filter_map(|host| self.hosts.get(*host)).flatten();
         let ranking: BTreeSet<_> = names.map(|name| self.rank(name)).collect();
-        let keys =
-            ranking.into_iter().map(|(_, _, name)| ObjectKey::cluster_scoped(Kind::Node, name));
-        keys.filter_map(|key| cluster.get(&key)).collect()
+        ranking.iter().filter_map(|(_, _, name)| cluster.node(name)).collect()
     }
 
     pub(crate) fn node_usage(&self, node: &str) -> Option<&NodeUsage> {
@@ -138,7 +134,7 @@ impl Occupancy {
 
     pub(crate) fn add(&mut self, cluster: &SimCluster, key: &ObjectKey, pod: Arc<LiveObject>) {
         let value = &pod.value;
-        let node = text(value, "/spec/nodeName");
+        let node = node_name(value);
         let is_ranked = self.ranking.remove(&self.rank(node));
         let usage = self.nodes.entry(node.to_owned()).or_default();
         usage.pods += 1;
@@ -158,13 +154,8 @@ impl Occupancy {
             }
         }
         for term in list(value, REQUIRED_ANTI_AFFINITY) {
-            let (label, selector) = (text(term, "/topologyKey"), at(term, "/labelSelector"));
-            let query = (&key.namespace, label, selector);
-            let counts = self
-                .anti_affinities
-                .entry(cluster_label(selector, "/matchLabels").to_owned())
-                .or_default();
-            let (index, _) = find_or_insert(counts, query);
+            let counts = self.anti_affinities.entry(selected_cluster(term).to_owned()).or_default();
+            let (index, _) = find_or_insert(counts, &key.namespace, term);
             counts[index].increment(cluster, node);
         }
         for count_key in count_keys(value) {
@@ -175,15 +166,16 @@ impl Occupancy {
         }
     }
 
-    /// Counts the pods that match a namespace and selector in each topology domain. Returns a handle for reading the counts.
+    /// Counts the pods that an affinity term or a spread constraint selects, per topology domain.
     pub(crate) fn count_matching(
         &mut self,
         cluster: &SimCluster,
-        query: (&Option<String>, &str, &Value),
+        namespace: &Option<String>,
+        term: &Value,
     ) -> CountHandle {
-        let count_key = cluster_label(query.2, "/matchLabels");
+        let count_key = selected_cluster(term);
         let counts = self.counts.entry(count_key.to_owned()).or_default();
-        let (index, is_new) = find_or_insert(counts, query);
+        let (index, is_new) = find_or_insert(counts, namespace, term);
         if is_new {
             for (namespace, pod) in self.active_pods.get(count_key).into_iter().flatten() {
                 counts[index].add_if_selected(cluster, namespace, &pod.value);
@@ -192,9 +184,10 @@ impl Occupancy {
         CountHandle { cluster: count_key.to_owned(), index }
     }
 
-    pub(crate) fn in_domain(&self, handle: &CountHandle, domain: &str) -> usize {
-        let count = self.counts.get(&handle.cluster).and_then(|counts| counts.get(handle.index));
-        count.and_then(|count| count.by_domain.get(domain)).copied().unwrap_or(0)
+    /// Returns the number of matching pods in a node's topology domain, or `None` if the node lacks
+    /// the topology key.
+    pub(crate) fn count_near(&self, handle: &CountHandle, node: &Value) -> Option<usize> {
+        self.counts[&handle.cluster][handle.index].near(node)
     }
 
     pub(crate) fn is_excluded_by_anti_affinity(
@@ -205,56 +198,60 @@ impl Occupancy {
     ) -> bool {
         let terms =
             count_keys(pod).filter_map(|count_key| self.anti_affinities.get(count_key)).flatten();
-        let mut terms = terms.filter(|one| one.namespace == *namespace);
-        terms.any(|one| {
-            topology_domain(node, &one.topology_key)
-                .is_some_and(|domain| one.by_domain.contains_key(domain))
-                && matches_selector(&one.selector, pod)
-        })
+        terms
+            .filter(|term| term.namespace == *namespace)
+            .any(|term| term.near(node) > Some(0) && matches_selector(&term.selector, pod))
     }
 }
 
-/// Returns the cluster label at the JSON pointer `labels`, or [`ANY`].
-fn cluster_label<'a>(value: &'a Value, labels: &str) -> &'a str {
-    at(value, labels)[LABEL_CLUSTER].as_str().unwrap_or(ANY)
+/// Returns the database cluster that the label selector of a term names, or [`ANY`].
+fn selected_cluster(term: &Value) -> &str {
+    at(term, "/labelSelector/matchLabels")[LABEL_CLUSTER].as_str().unwrap_or(ANY)
 }
 
 /// Returns the keys of the [`Counts`] whose selectors may match a pod.
 fn count_keys(pod: &Value) -> impl Iterator<Item = &str> {
-    let own = Some(cluster_label(pod, "/metadata/labels")).filter(|own| *own != ANY);
+    let own = Some(label(pod, LABEL_CLUSTER)).filter(|own| *own != ANY);
     own.into_iter().chain([ANY])
 }
 
-/// Finds or inserts the pod counter for a namespace, topology key and selector. Returns its index, and true if it is new.
+/// Finds or inserts the pod counter for a term. Returns its index, and true if it is new.
 fn find_or_insert(
     counts: &mut Vec<SelectorCount>,
-    (namespace, label, selector): (&Option<String>, &str, &Value),
+    namespace: &Option<String>,
+    term: &Value,
 ) -> (usize, bool) {
-    let found = counts.iter().position(|one| {
-        one.namespace == *namespace && one.topology_key == label && one.selector == *selector
+    let (topology_key, selector) = (text(term, "/topologyKey"), at(term, "/labelSelector"));
+    let found = counts.iter().position(|count| {
+        count.namespace == *namespace
+            && count.topology_key == topology_key
+            && count.selector == *selector
     });
-    let index = found.unwrap_or(counts.len());
-    if found.is_none() {
-        let (namespace, label, selector) = (namespace.clone(), label.to_owned(), selector.clone());
-        counts.push(SelectorCount {
-            namespace,
-            topology_key: label,
-            selector,
-            by_domain: BTreeMap::new(),
-        });
+    if let Some(index) = found {
+        return (index, false);
     }
-    (index, found.is_none())
+    counts.push(SelectorCount {
+        namespace: namespace.clone(),
+        topology_key: topology_key.to_owned(),
+        selector: selector.clone(),
+        by_domain: BTreeMap::new(),
+    });
+    (counts.len() - 1, true)
 }
 
 impl SelectorCount {
+    fn near(&self, node: &Value) -> Option<usize> {
+        Some(self.by_domain.get(topology_domain(node, &self.topology_key)?).copied().unwrap_or(0))
+    }
+
     fn add_if_selected(&mut self, cluster: &SimCluster, namespace: &Option<String>, pod: &Value) {
         if self.namespace == *namespace && matches_selector(&self.selector, pod) {
-            self.increment(cluster, text(pod, "/spec/nodeName"));
+            self.increment(cluster, node_name(pod));
         }
     }
 
     fn increment(&mut self, cluster: &SimCluster, node: &str) {
-        let node = cluster.get(&ObjectKey::cluster_scoped(Kind::Node, node));
+        let node = cluster.node(node);
         if let Some(domain) = node.and_then(|node| topology_domain(node, &self.topology_key)) {
             *self.by_domain.entry(domain.to_owned()).or_default() += 1;
         }
@@ -267,7 +264,9 @@ pub(crate) fn requests(pod: &Value, resource: &str) -> i128 {
     let pointer = format!("/resources/requests/{resource}");
     let each = |containers: &str| -> Vec<i128> {
         let containers = list(pod, containers).iter();
-        containers.map(|one| parse_milli(text(one, &pointer)).unwrap_or_default()).collect()
+        containers
+            .map(|container| parse_milli(text(container, &pointer)).unwrap_or_default())
+            .collect()
     };
     let total: i128 = each("/spec/containers").iter().sum();
     each("/spec/initContainers").into_iter().max().unwrap_or_default().max(total)

@@ -9,17 +9,14 @@ use tsinfra_model::stack::quantity::parse_milli;
 use crate::sandbox::api_server::selectors::{
     has_labels, matches_node_selector, tolerates, topology_domain,
 };
-use crate::sandbox::cluster::{SimCluster, is_terminating};
-use crate::sandbox::controllers::free_volumes::FreeVolumes;
+use crate::sandbox::cluster::SimCluster;
+use crate::sandbox::controllers::nodes::zone_of;
 use crate::sandbox::controllers::occupancy::{
     CountHandle, Occupancy, REQUIRED_ANTI_AFFINITY, requests,
 };
-use crate::sandbox::controllers::stateful_sets::owner_uid;
-use crate::sandbox::controllers::volumes::{
-    ClaimBinding, {self},
-};
-use crate::sandbox::controllers::zones;
-use crate::sandbox::values::{at, list, put, text};
+use crate::sandbox::controllers::volumes;
+use crate::sandbox::controllers::volumes::{ClaimBinding, FreeVolumes};
+use crate::sandbox::values::{at, is_terminating, list, node_name, owner_uid, put, text};
 
 const SPREAD_MISMATCH: &str = "node(s) didn't match pod topology spread constraints";
 
@@ -31,6 +28,22 @@ const COMPANION_LABELS: &str = "/spec/affinity/podAffinity/requiredDuringSchedul
 /// If a pod can run on at most this many hosts, the scheduler ranks only those hosts instead of scanning all nodes.
 const FEW_HOSTS_MAX: usize = 64;
 
+/// The node that is chosen for a pod, and the volumes that its unbound PVCs get there.
+struct NodeAssignment {
+    node: String,
+    bindings: Vec<ClaimBinding>,
+}
+
+/// Why a pod fits on none of the `total` nodes.
+#[derive(Debug, thiserror::Error)]
+enum SchedulingError {
+    #[error("0/{total} nodes are available: {reason}")]
+    UnusableClaim { total: usize, reason: String },
+    #[error("{}", unschedulable_message(*.total, .rejections))]
+    Rejected { total: usize, rejections: Vec<Rejection> },
+}
+
+#[derive(Debug)]
 struct Rejection {
     reason: String,
     preemption_may_help: bool,
@@ -47,8 +60,7 @@ impl Rejection {
 }
 
 pub(crate) fn run(cluster: &mut SimCluster) {
-    let is_pending =
-        |_: &ObjectKey, pod: &Value| text(pod, "/spec/nodeName").is_empty() && !is_terminating(pod);
+    let is_pending = |_: &ObjectKey, pod: &Value| node_name(pod).is_empty() && !is_terminating(pod);
     let pending = cluster.keys_where(Kind::Pod, is_pending);
     if pending.is_empty() {
         return;
@@ -57,15 +69,16 @@ pub(crate) fn run(cluster: &mut SimCluster) {
     let free = FreeVolumes::new(cluster);
     for key in pending {
         let Some(live) = cluster.get_shared(&key) else { continue };
-        let context = SchedulingContext::new(cluster, &mut occupancy, &free, (&key, &live.value));
+        let context = SchedulingContext::new(cluster, &mut occupancy, &free, &key, &live.value);
         match context.choose_node() {
-            Ok((node, bindings)) => {
-                bind_pod(cluster, &key, &node, bindings);
+            Ok(assignment) => {
+                bind_pod(cluster, &key, assignment);
                 if let Some(placed) = cluster.get_shared(&key) {
                     occupancy.add(cluster, &key, placed);
                 }
             }
-            Err(message) => {
+            Err(error) => {
+                let message = error.to_string();
                 let condition = json!([{
                     "type": "PodScheduled", "status": "False", "reason": "Unschedulable",
                     "message": message,
@@ -77,9 +90,10 @@ pub(crate) fn run(cluster: &mut SimCluster) {
     }
 }
 
-fn bind_pod(cluster: &mut SimCluster, key: &ObjectKey, node: &str, bindings: Vec<ClaimBinding>) {
-    volumes::bind_all(cluster, bindings, node);
-    let zone = zones::zone_of(cluster, node);
+fn bind_pod(cluster: &mut SimCluster, key: &ObjectKey, assignment: NodeAssignment) {
+    let NodeAssignment { node, bindings } = assignment;
+    volumes::bind_all(cluster, bindings, &node);
+    let zone = zone_of(cluster, &node);
     cluster.modify("kube-scheduler", key, |pod| {
         // The admission plugin `PodTopologyLabels` copies the zone.
         zone.iter().for_each(|zone| put(pod, &["metadata", "labels", LABEL_ZONE], json!(zone)));
@@ -124,15 +138,14 @@ struct SchedulingContext<'a> {
     key: &'a ObjectKey,
     pod: &'a Value,
     spread: Vec<SpreadConstraint>,
-    /// For each required anti-affinity term of the pod: the topology key, and a handle to the counts of matching pods.
-    anti_affinity: Vec<(String, CountHandle)>,
+    /// The counts of matching pods for each required anti-affinity term of the pod.
+    anti_affinity: Vec<CountHandle>,
     /// The same for each preferred anti-affinity term.
-    avoided: Vec<(String, CountHandle)>,
+    avoided: Vec<CountHandle>,
 }
 
 /// A required topology spread constraint, with its current pod counts.
 struct SpreadConstraint {
-    topology_key: String,
     count_handle: CountHandle,
     /// The maximum number of matching pods in a topology domain, including the pod being scheduled.
     max_pods: u64,
@@ -143,15 +156,12 @@ impl<'a> SchedulingContext<'a> {
         cluster: &'a SimCluster,
         occupancy: &'a mut Occupancy,
         free: &'a FreeVolumes,
-        (key, pod): (&'a ObjectKey, &'a Value),
+        key: &'a ObjectKey,
+        pod: &'a Value,
     ) -> Self {
         occupancy.rank_for(owner_uid(pod));
         let spread = spread_constraints(cluster, occupancy, key, pod);
-        let mut count = |term: &Value| {
-            let label = text(term, "/topologyKey");
-            let query = (&key.namespace, label, at(term, "/labelSelector"));
-            (label.to_owned(), occupancy.count_matching(cluster, query))
-        };
+        let mut count = |term: &Value| occupancy.count_matching(cluster, &key.namespace, term);
         let anti_affinity = list(pod, REQUIRED_ANTI_AFFINITY).iter().map(&mut count).collect();
         let preferred = list(pod, PREFERRED_ANTI_AFFINITY).iter();
         let avoided = preferred.map(|term| count(at(term, "/podAffinityTerm"))).collect();
@@ -160,10 +170,10 @@ impl<'a> SchedulingContext<'a> {
 
     /// Chooses the feasible node by the pod's preferred anti-affinity, then by the fewest pods of the same controller, then by the
     /// fewest pods in total.
-    fn choose_node(&self) -> Result<(String, Vec<ClaimBinding>), String> {
+    fn choose_node(&self) -> Result<NodeAssignment, SchedulingError> {
         let total = || self.cluster.of_kind(Kind::Node).count();
         if let Some(reason) = volumes::unschedulable_reason(self.cluster, self.key, self.pod) {
-            return Err(format!("0/{} nodes are available: {reason}", total()));
+            return Err(SchedulingError::UnusableClaim { total: total(), reason });
         }
         let nodes = || self.occupancy.emptiest_first(self.cluster);
         let claim = volumes::static_claim(self.cluster, self.key, self.pod);
@@ -175,27 +185,23 @@ impl<'a> SchedulingContext<'a> {
             None => self.best_of(nodes().filter(has_volumes)),
         };
         found.ok_or_else(|| {
-            let rejections: Vec<Rejection> =
-                nodes().filter_map(|node| self.filter(node).err()).flatten().collect();
-            unschedulable_message(total(), &rejections)
+            let rejections = nodes().filter_map(|node| self.filter(node).err()).flatten().collect();
+            SchedulingError::Rejected { total: total(), rejections }
         })
     }
 
     /// Returns the first feasible node among those with the fewest pods that the pod prefers to avoid.
-    fn best_of(
-        &self,
-        nodes: impl IntoIterator<Item = &'a Value>,
-    ) -> Option<(String, Vec<ClaimBinding>)> {
+    fn best_of(&self, nodes: impl IntoIterator<Item = &'a Value>) -> Option<NodeAssignment> {
         let mut best = None;
         for node in nodes {
-            let counts = self.avoided.iter().filter_map(|(label, handle)| {
-                Some(self.occupancy.in_domain(handle, topology_domain(node, label)?))
-            });
+            let counts =
+                self.avoided.iter().filter_map(|term| self.occupancy.count_near(term, node));
             let avoided: usize = counts.sum();
             if best.as_ref().is_none_or(|(fewest, _)| avoided < *fewest)
                 && let Ok(bindings) = self.filter(node)
             {
-                best = Some((avoided, (text(node, "/metadata/name").to_owned(), bindings)));
+                let node = text(node, "/metadata/name").to_owned();
+                best = Some((avoided, NodeAssignment { node, bindings }));
                 if avoided == 0 {
                     break;
                 }
@@ -218,7 +224,7 @@ impl<'a> SchedulingContext<'a> {
         let name = at(self.pod, COMPANION_LABELS)["statefulset.kubernetes.io/pod-name"].as_str()?;
         let companion =
             self.cluster.get(&ObjectKey { name: name.to_owned(), ..self.key.clone() })?;
-        Some(text(companion, "/spec/nodeName"))
+        Some(node_name(companion))
     }
 
     /// Checks a node with kube-scheduler's filters, in the real order. The first failing filter gives the rejection reasons.
@@ -251,7 +257,7 @@ impl<'a> SchedulingContext<'a> {
         if !shortages.is_empty() {
             return Err(shortages);
         }
-        let bindings = volumes::find_bindings(cluster, self.free, (key, pod), node)
+        let bindings = volumes::find_bindings(cluster, self.free, key, pod, node)
             .map_err(|rejection| vec![Rejection::unresolvable(rejection)])?;
         if let Some(rejection) = self.check_spread(node) {
             return reject(rejection);
@@ -291,24 +297,18 @@ impl<'a> SchedulingContext<'a> {
 
     fn check_spread(&self, node: &Value) -> Option<Rejection> {
         self.spread.iter().find_map(|spread| {
-            let Some(here) = topology_domain(node, &spread.topology_key) else {
+            let Some(count) = self.occupancy.count_near(&spread.count_handle, node) else {
                 return Some(Rejection::unresolvable(format!(
                     "{SPREAD_MISMATCH} (missing required label)"
                 )));
             };
-            let count = self.occupancy.in_domain(&spread.count_handle, here);
             (count as u64 + 1 > spread.max_pods).then(|| Rejection::preemptible(SPREAD_MISMATCH))
         })
     }
 
     /// Checks the required anti-affinity of the pod and of the existing pods.
     fn check_anti_affinity(&self, node: &Value) -> Option<Rejection> {
-        let mut own = self.anti_affinity.iter();
-        let own = own.any(|(label, count_handle)| {
-            topology_domain(node, label)
-                .is_some_and(|here| self.occupancy.in_domain(count_handle, here) > 0)
-        });
-        if own {
+        if self.anti_affinity.iter().any(|term| self.occupancy.count_near(term, node) > Some(0)) {
             return Some(Rejection::preemptible("node(s) didn't match pod anti-affinity rules"));
         }
         let theirs =
@@ -327,22 +327,20 @@ fn spread_constraints(
     pod: &Value,
 ) -> Vec<SpreadConstraint> {
     let constraints = list(pod, "/spec/topologySpreadConstraints").iter();
-    let required = constraints.filter(|one| text(one, "/whenUnsatisfiable") == "DoNotSchedule");
+    let required =
+        constraints.filter(|constraint| text(constraint, "/whenUnsatisfiable") == "DoNotSchedule");
     let labels: Vec<&str> =
         required.clone().map(|constraint| text(constraint, "/topologyKey")).collect();
     let spread = required.map(|constraint| {
-        let label = text(constraint, "/topologyKey");
-        let query = (&key.namespace, label, at(constraint, "/labelSelector"));
-        let count_handle = occupancy.count_matching(cluster, query);
+        let count_handle = occupancy.count_matching(cluster, &key.namespace, constraint);
         let honors_taints = text(constraint, "/nodeTaintsPolicy") == "Honor";
         let eligible = occupancy.emptiest_first(cluster).filter(|node| {
             matches_node_affinity(pod, node)
                 && labels.iter().all(|label| topology_domain(node, label).is_some())
                 && !(honors_taints && untolerated_taint(pod, node).is_some())
         });
-        let domains = eligible.filter_map(|node| topology_domain(node, label));
         let mut least: Option<usize> = None;
-        for count in domains.map(|domain| occupancy.in_domain(&count_handle, domain)) {
+        for count in eligible.filter_map(|node| occupancy.count_near(&count_handle, node)) {
             least = Some(least.map_or(count, |least| least.min(count)));
             if count == 0 {
                 break;
@@ -350,7 +348,7 @@ fn spread_constraints(
         }
         let skew = at(constraint, "/maxSkew").as_u64().unwrap_or(1);
         let max_pods = least.unwrap_or(0) as u64 + skew;
-        SpreadConstraint { topology_key: label.to_owned(), count_handle, max_pods }
+        SpreadConstraint { count_handle, max_pods }
     });
     spread.collect()
 }

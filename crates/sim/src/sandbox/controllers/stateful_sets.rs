@@ -11,11 +11,14 @@ use tsinfra_model::names;
 use tsinfra_planning::desired::pod::member_pod;
 
 use crate::sandbox::api_server::requests;
-use crate::sandbox::cluster::{SimCluster, is_terminating, uid};
-use crate::sandbox::values::{at, ensure_object, list, put, remove_field, text};
+use crate::sandbox::api_server::selectors::has_labels;
+use crate::sandbox::cluster::SimCluster;
+use crate::sandbox::values::{
+    at, ensure_object, has_ready_condition, is_ready, is_terminating, label, list,
+    owner_references, owner_uid, put, remove_field, text, uid,
+};
 
 pub(crate) const CONTROLLER_MANAGER: &str = "kube-controller-manager";
-const GC_MANAGER: &str = "kube-controller-manager";
 const REVISION_LABEL: &str = "controller-revision-hash";
 
 pub(crate) fn run(cluster: &mut SimCluster) {
@@ -23,26 +26,10 @@ pub(crate) fn run(cluster: &mut SimCluster) {
         if let Some(live) = cluster.get_shared(&key).filter(|live| !is_terminating(&live.value)) {
             let stateful_set = &live.value;
             adopt(cluster, &key, stateful_set);
-            StatefulSetSync {
-                key: &key,
-                stateful_set,
-                revision: template_revision(&key, stateful_set),
-            }
-            .reconcile(cluster);
+            let revision = template_revision(&key, stateful_set);
+            StatefulSetSync { key: &key, stateful_set, revision }.reconcile(cluster);
         }
     }
-}
-
-/// Returns whether a pod is Ready and not terminating.
-pub(crate) fn is_ready(pod: &Value) -> bool {
-    !is_terminating(pod) && has_ready_condition(pod)
-}
-
-/// Returns whether a pod's Ready condition is true, which it can be while the pod terminates.
-fn has_ready_condition(pod: &Value) -> bool {
-    list(pod, "/status/conditions")
-        .iter()
-        .any(|one| text(one, "/type") == "Ready" && text(one, "/status") == "True")
 }
 
 /// Returns the revision name of a StatefulSet's pod template. PVC templates do not affect it.
@@ -59,7 +46,7 @@ fn template_revision(key: &ObjectKey, stateful_set: &Value) -> String {
     format!("{}-{}", key.name, hash.get(..10).unwrap_or(&hash))
 }
 
-/// Returns a StatefulSet's pods, lowest ordinal first.
+/// Returns a StatefulSet's pods with their ordinals, lowest ordinal first.
 fn members(cluster: &SimCluster, stateful_set: &Value, key: &ObjectKey) -> Vec<(u64, ObjectKey)> {
     let mut found: Vec<(u64, ObjectKey)> = cluster
         .with_prefix(names::pod_prefix(key))
@@ -79,12 +66,10 @@ fn with_ordinal(members: &[(u64, ObjectKey)], ordinal: u64) -> Option<&(u64, Obj
 fn adopt(cluster: &mut SimCluster, key: &ObjectKey, stateful_set: &Value) {
     let selector = at(stateful_set, "/spec/selector/matchLabels");
     let is_adoptable = |pod: &ObjectKey, value: &Value| {
-        let labels = at(value, "/metadata/labels");
-        let mut required = selector.as_object().into_iter().flatten();
         names::ordinal_in(key, &pod.name).is_some()
             && owner_uid(value).is_empty()
             && !is_terminating(value)
-            && required.all(|(name, selector)| labels.get(name) == Some(selector))
+            && has_labels(at(value, "/metadata/labels"), selector)
     };
     let orphans =
         cluster.with_prefix(names::pod_prefix(key)).filter(|(pod, value)| is_adoptable(pod, value));
@@ -94,18 +79,6 @@ fn adopt(cluster: &mut SimCluster, key: &ObjectKey, stateful_set: &Value) {
             put(pod, &["metadata", "ownerReferences"], owner_references(key, stateful_set));
         });
     }
-}
-
-fn owner_references(key: &ObjectKey, stateful_set: &Value) -> Value {
-    json!([{
-        "apiVersion": "apps/v1", "kind": "StatefulSet", "name": key.name,
-        "uid": uid(stateful_set), "controller": true, "blockOwnerDeletion": true,
-    }])
-}
-
-/// Returns the UID of an object's controller.
-pub(crate) fn owner_uid(value: &Value) -> &str {
-    text(value, "/metadata/ownerReferences/0/uid")
 }
 
 struct StatefulSetSync<'a> {
@@ -139,9 +112,7 @@ impl StatefulSetSync<'_> {
         }
         let condemned = members.iter().rev().filter(|(ordinal, _)| !desired.contains(ordinal));
         for (_, pod) in condemned {
-            if !cluster.is_terminating(pod) {
-                requests::begin_deletion(cluster, pod);
-            }
+            requests::begin_deletion(cluster, pod);
             if ordered {
                 return;
             }
@@ -166,7 +137,7 @@ impl StatefulSetSync<'_> {
             let found = with_ordinal(members, ordinal);
             let Some((_, pod)) = found else { return };
             let Some(value) = cluster.get(pod) else { return };
-            if self.is_outdated(value) && !is_terminating(value) {
+            if label(value, REVISION_LABEL) != self.revision && !is_terminating(value) {
                 requests::begin_deletion(cluster, pod);
                 return;
             }
@@ -176,35 +147,20 @@ impl StatefulSetSync<'_> {
         }
     }
 
-    fn is_outdated(&self, pod: &Value) -> bool {
-        at(pod, "/metadata/labels").get(REVISION_LABEL).and_then(Value::as_str)
-            != Some(&self.revision)
-    }
-
     fn create_member(&self, cluster: &mut SimCluster, ordinal: u64) {
         if !self.create_claims(cluster, ordinal) {
             return;
         }
-        let (pod, manifest) = self.pod_manifest(ordinal);
+        let (pod, mut manifest) =
+            member_pod::from_stateful_set(self.key, self.stateful_set, ordinal);
+        put(&mut manifest, &["metadata", "labels", REVISION_LABEL], json!(self.revision));
+        let owners = owner_references(self.key, self.stateful_set);
+        put(&mut manifest, &["metadata", "ownerReferences"], owners);
         if let Err(error) = requests::create(cluster, &pod, &manifest, CONTROLLER_MANAGER) {
-            let message = tsinfra_model::world::WriteError::from(error);
-            let text = format!(
-                "create Pod {} in StatefulSet {} failed error: {message}",
-                pod.name, self.key.name
-            );
+            let (pod, set) = (&pod.name, &self.key.name);
+            let text = format!("create Pod {pod} in StatefulSet {set} failed error: {error}");
             cluster.warn(self.key, "FailedCreate", &text);
         }
-    }
-
-    fn pod_manifest(&self, ordinal: u64) -> (ObjectKey, Value) {
-        let (key, mut pod) = member_pod::from_stateful_set(self.key, self.stateful_set, ordinal);
-        put(&mut pod, &["metadata", "labels", REVISION_LABEL], json!(self.revision));
-        put(
-            &mut pod,
-            &["metadata", "ownerReferences"],
-            owner_references(self.key, self.stateful_set),
-        );
-        (key, pod)
     }
 
     /// Creates a member's missing PVCs. Returns false if that fails or an old PVC is still terminating.
@@ -250,20 +206,18 @@ pub(crate) fn update_status(cluster: &mut SimCluster) {
         let newest = template_revision(&key, stateful_set);
         let members = members(cluster, stateful_set, &key);
         let pods: Vec<&Value> = members.iter().filter_map(|(_, pod)| cluster.get(pod)).collect();
-        let revision =
-            |pod: &Value| text(pod, "/metadata/labels/controller-revision-hash").to_owned();
+        let count_at = |revision: &str| {
+            let live = pods.iter().filter(|pod| !is_terminating(pod));
+            live.filter(|pod| label(pod, REVISION_LABEL) == revision).count()
+        };
         let ready = pods.iter().filter(|pod| has_ready_condition(pod)).count();
-        let updated =
-            pods.iter().filter(|pod| revision(pod) == newest && !is_terminating(pod)).count();
         let desired = at(stateful_set, "/spec/replicas").as_u64().unwrap_or(1);
         // `completeRollingUpdate` advances `currentRevision` only for rolling updates.
         let is_rolled_out = text(stateful_set, "/spec/updateStrategy/type") == "RollingUpdate"
-            && pods.iter().all(|pod| revision(pod) == newest && is_ready(pod))
+            && pods.iter().all(|pod| label(pod, REVISION_LABEL) == newest && is_ready(pod))
             && u64::try_from(pods.len()) == Ok(desired);
         let before = text(stateful_set, "/status/currentRevision").to_owned();
         let current = if is_rolled_out || before.is_empty() { newest.clone() } else { before };
-        let current_count =
-            pods.iter().filter(|pod| revision(pod) == current && !is_terminating(pod)).count();
         let mut status = json!({
             "observedGeneration": at(stateful_set, "/metadata/generation"),
             "replicas": pods.len(),
@@ -274,8 +228,8 @@ pub(crate) fn update_status(cluster: &mut SimCluster) {
         });
         let counts = [
             ("readyReplicas", ready),
-            ("currentReplicas", current_count),
-            ("updatedReplicas", updated),
+            ("currentReplicas", count_at(&current)),
+            ("updatedReplicas", count_at(&newest)),
         ];
         for (name, count) in counts {
             // The API types omit zero counts.
@@ -293,7 +247,7 @@ fn orphan_pods(cluster: &mut SimCluster) {
     {
         let Some(live) = cluster.get_shared(&key) else { continue };
         for (_, pod) in members(cluster, &live.value, &key) {
-            cluster.modify(GC_MANAGER, &pod, |pod| {
+            cluster.modify(CONTROLLER_MANAGER, &pod, |pod| {
                 remove_field(pod, &["metadata", "ownerReferences"])
             });
         }

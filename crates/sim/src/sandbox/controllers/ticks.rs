@@ -5,10 +5,11 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey};
 
 use crate::sandbox::api_server::{requests, services};
 use crate::sandbox::backups::workers;
-use crate::sandbox::cluster::{PodLifecycle, PodStage, SimCluster, is_terminating};
+use crate::sandbox::cluster::SimCluster;
 use crate::sandbox::controllers::idle::CONTROLLER_COUNT;
 use crate::sandbox::controllers::{budgets, jobs, nodes, scheduler, stateful_sets, volumes};
 use crate::sandbox::databases;
+use crate::sandbox::values::is_terminating;
 
 /// The virtual time that one full simulation step (tick) takes, in milliseconds.
 pub(crate) const TICK_MS: u64 = 500;
@@ -45,8 +46,6 @@ pub(crate) fn advance_between_commands(cluster: &SimCluster) -> Option<SimCluste
 
 /// True if no fault, database operation, Job or pod transition is pending. The simulation can then skip ahead in time.
 pub(crate) fn is_quiescent(cluster: &SimCluster) -> bool {
-    let is_stable =
-        |lifecycle: &PodLifecycle| matches!(lifecycle.stage, PodStage::Ready | PodStage::Exited);
     cluster.faults.has_expired(cluster.clock_ms)
         && !cluster.databases.values().any(Simulated::has_pending_work)
         && !cluster
@@ -54,83 +53,37 @@ pub(crate) fn is_quiescent(cluster: &SimCluster) -> bool {
             .any(|(_, job)| jobs::is_active(job) || workers::is_worker(job))
         && (cluster.idle_tracker.is_quiet(cluster.clock_ms)
             || cluster.idle_tracker.are_pods_stable()
-            || cluster.pods.values().all(is_stable)
+            || cluster.pods.values().all(|lifecycle| lifecycle.stage.is_stable())
                 && !cluster.of_kind(Kind::Pod).any(|(_, pod)| is_terminating(pod)))
 }
 
 /// All controllers, in the order in which they run.
-const CONTROLLERS: [Controller; CONTROLLER_COUNT] = [
-    Controller {
-        wake_condition: WakeCondition::OnChange(&Kind::ALL),
-        run: empty_terminating_namespaces,
-    },
-    Controller {
-        wake_condition: WakeCondition::OnChange(&[Kind::StatefulSet, Kind::Job, Kind::Pod]),
-        run: stateful_sets::collect_orphans,
-    },
-    Controller {
-        wake_condition: WakeCondition::OnChange(&[
-            Kind::Namespace,
-            Kind::StatefulSet,
-            Kind::PersistentVolumeClaim,
-            Kind::Pod,
-        ]),
-        run: stateful_sets::run,
-    },
-    // A Job's deadline depends on time.
-    Controller { wake_condition: WakeCondition::Always, run: jobs::run },
-    Controller {
-        wake_condition: WakeCondition::OnChangeOrFault(&[
-            Kind::Node,
-            Kind::StorageClass,
-            Kind::PersistentVolume,
-            Kind::PersistentVolumeClaim,
-            Kind::Pod,
-        ]),
-        run: scheduler::run,
-    },
-    Controller { wake_condition: WakeCondition::Always, run: nodes::run_timers },
-    Controller {
-        wake_condition: WakeCondition::OnChange(&[Kind::Node, Kind::Pod]),
-        run: nodes::remove_pods_of_deleted_nodes,
-    },
-    Controller { wake_condition: WakeCondition::Always, run: nodes::run },
-    Controller {
-        wake_condition: WakeCondition::OnChangeOrFault(&[
-            Kind::PersistentVolume,
-            Kind::PersistentVolumeClaim,
-        ]),
-        run: volumes::reconcile_volumes,
-    },
-    Controller {
-        wake_condition: WakeCondition::OnChangeOrFault(&[
-            Kind::StorageClass,
-            Kind::PersistentVolume,
-            Kind::PersistentVolumeClaim,
-            Kind::Pod,
-        ]),
-        run: volumes::reconcile_claims,
-    },
-    Controller { wake_condition: WakeCondition::OnChange(&[Kind::Service]), run: services::run },
-    Controller {
-        wake_condition: WakeCondition::OnChange(&[
-            Kind::PersistentVolume,
-            Kind::PersistentVolumeClaim,
-            Kind::Pod,
-        ]),
-        run: databases::drop_deleted_databases,
-    },
-    Controller {
-        wake_condition: WakeCondition::OnChange(&[Kind::StatefulSet, Kind::Pod]),
-        run: stateful_sets::update_status,
-    },
-    Controller { wake_condition: WakeCondition::OnChange(budgets::WATCHED), run: budgets::run },
-];
+const CONTROLLERS: [(WakeCondition, Controller); CONTROLLER_COUNT] = {
+    use Kind::{
+        Job, Namespace, Node, PersistentVolume as Volume, PersistentVolumeClaim as Claim, Pod,
+        PodDisruptionBudget, Service, StatefulSet, StorageClass,
+    };
+    use WakeCondition::{Always, OnChange, OnChangeOrFault};
+    [
+        (OnChange(&Kind::ALL), empty_terminating_namespaces),
+        (OnChange(&[StatefulSet, Job, Pod]), stateful_sets::collect_orphans),
+        (OnChange(&[Namespace, StatefulSet, Claim, Pod]), stateful_sets::run),
+        // A Job's deadline depends on time.
+        (Always, jobs::run),
+        (OnChangeOrFault(&[Node, StorageClass, Volume, Claim, Pod]), scheduler::run),
+        (Always, nodes::run_timers),
+        (OnChange(&[Node, Pod]), nodes::remove_pods_of_deleted_nodes),
+        (Always, nodes::run),
+        (OnChangeOrFault(&[Volume, Claim]), volumes::reconcile_volumes),
+        (OnChangeOrFault(&[StorageClass, Volume, Claim, Pod]), volumes::reconcile_claims),
+        (OnChange(&[Service]), services::run),
+        (OnChange(&[Volume, Claim, Pod]), databases::drop_deleted_databases),
+        (OnChange(&[StatefulSet, Pod]), stateful_sets::update_status),
+        (OnChange(&[PodDisruptionBudget, Pod]), budgets::run),
+    ]
+};
 
-struct Controller {
-    wake_condition: WakeCondition,
-    run: fn(&mut SimCluster),
-}
+type Controller = fn(&mut SimCluster);
 
 enum WakeCondition {
     /// The controller runs on every simulation step, because it depends on time.
@@ -148,7 +101,7 @@ pub(crate) fn tick(cluster: &mut SimCluster, ms: u64) {
     }
     cluster.clock_ms += ms;
     cluster.idle_tracker.start_quiet_period(cluster.clock_ms);
-    for (index, Controller { wake_condition, run }) in CONTROLLERS.iter().enumerate() {
+    for (index, (wake_condition, run)) in CONTROLLERS.iter().enumerate() {
         let is_idle = match wake_condition {
             WakeCondition::Always => false,
             WakeCondition::OnChangeOrFault(_) if has_faults => false,

@@ -4,18 +4,17 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tsinfra_model::k8s::object::{Kind, NO_PROVISIONER, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_ZONE, NO_PROVISIONER, ObjectKey};
 use tsinfra_model::stack::quantity::parse_milli;
 
-use crate::sandbox::api_server::requests::pod_claims;
-use crate::sandbox::api_server::selectors::matches_node_selector;
-use crate::sandbox::cluster::{SimCluster, is_terminating, uid};
-use crate::sandbox::controllers::free_volumes::{FreeVolumes, is_free, pinned_host};
+use crate::sandbox::api_server::selectors::{matches_node_selector, topology_domain};
+use crate::sandbox::cluster::SimCluster;
+use crate::sandbox::controllers::nodes::zone_of;
 use crate::sandbox::controllers::stateful_sets::CONTROLLER_MANAGER;
-use crate::sandbox::controllers::zones;
-use crate::sandbox::values::{at, list, put, text};
+use crate::sandbox::values::{at, is_terminating, list, node_name, pod_claims, put, text, uid};
 
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
+const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 
 /// The volume that an unbound PVC would get if its pod were scheduled on a given node.
 pub(crate) struct ClaimBinding {
@@ -28,7 +27,8 @@ pub(crate) struct ClaimBinding {
 pub(crate) fn find_bindings(
     cluster: &SimCluster,
     free: &FreeVolumes,
-    (pod_key, pod): (&ObjectKey, &Value),
+    pod_key: &ObjectKey,
+    pod: &Value,
     node: &Value,
 ) -> Result<Vec<ClaimBinding>, &'static str> {
     let mut bindings: Vec<ClaimBinding> = Vec::new();
@@ -36,17 +36,18 @@ pub(crate) fn find_bindings(
         let Some(claim) = cluster.get(&claim_key) else { continue };
         let bound_to = text(claim, "/spec/volumeName");
         if !bound_to.is_empty() {
-            let volume = cluster.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, bound_to));
+            let volume = cluster.volume(bound_to);
             if !volume.is_some_and(|volume| is_reachable_from(volume, node)) {
                 return Err("node(s) didn't match PersistentVolume's node affinity");
             }
             continue;
         }
-        let provisioned = storage_class(cluster, claim)
+        let provisioned = cluster
+            .storage_class(claim)
             .is_some_and(|class| text(class, "/provisioner") != NO_PROVISIONER);
         let reserved: Vec<&ObjectKey> =
-            bindings.iter().filter_map(|one| one.volume.as_ref()).collect();
-        let volume = find_volume(cluster, free, (&claim_key, claim), Some(node), &reserved);
+            bindings.iter().filter_map(|binding| binding.volume.as_ref()).collect();
+        let volume = find_volume(cluster, free, &claim_key, Some(node), &reserved);
         if volume.is_none() && provisioned && cluster.faults.storage_stalls(cluster.clock_ms) {
             return Err("node(s) did not have enough free storage");
         }
@@ -64,10 +65,8 @@ pub(crate) fn bound_host<'a>(
     pod_key: &ObjectKey,
     pod: &Value,
 ) -> Option<&'a str> {
-    pod_claims(pod_key, pod).iter().find_map(|claim| {
-        let volume = text(cluster.get(claim)?, "/spec/volumeName");
-        pinned_host(cluster.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, volume))?)
-    })
+    let claims = pod_claims(pod_key, pod);
+    claims.iter().find_map(|claim| pinned_host(cluster.bound_volume(cluster.get(claim)?)?))
 }
 
 /// Returns one of a pod's PVCs that is unbound and has a StorageClass without a provisioner.
@@ -78,7 +77,8 @@ pub(crate) fn static_claim<'a>(
 ) -> Option<&'a Value> {
     pod_claims(pod_key, pod).iter().filter_map(|key| cluster.get(key)).find(|claim| {
         text(claim, "/spec/volumeName").is_empty()
-            && storage_class(cluster, claim)
+            && cluster
+                .storage_class(claim)
                 .is_some_and(|class| text(class, "/provisioner") == NO_PROVISIONER)
     })
 }
@@ -100,7 +100,7 @@ pub(crate) fn unschedulable_reason(
             continue;
         }
         let name = text(claim, "/spec/storageClassName");
-        match storage_class(cluster, claim) {
+        match cluster.storage_class(claim) {
             None if !name.is_empty() => {
                 return Some(format!("storageclass.storage.k8s.io \"{name}\" not found."));
             }
@@ -118,16 +118,11 @@ pub(crate) fn bind_all(cluster: &mut SimCluster, bindings: Vec<ClaimBinding>, no
             let path = ["metadata", "annotations", "volume.kubernetes.io/selected-node"];
             put(claim, &path, json!(node));
         });
-        let volume = volume.or_else(|| provision(cluster, &claim, zones::zone_of(cluster, node)));
+        let volume = volume.or_else(|| provision(cluster, &claim, zone_of(cluster, node)));
         if let Some(volume) = volume {
             bind(cluster, &claim, &volume);
         }
     }
-}
-
-fn storage_class<'a>(cluster: &'a SimCluster, claim: &Value) -> Option<&'a Value> {
-    let name = text(claim, "/spec/storageClassName");
-    cluster.get(&ObjectKey::cluster_scoped(Kind::StorageClass, name))
 }
 
 fn is_reachable_from(volume: &Value, node: &Value) -> bool {
@@ -143,10 +138,11 @@ fn capacity(volume: &Value) -> Option<i128> {
 fn find_volume(
     cluster: &SimCluster,
     free: &FreeVolumes,
-    (claim_key, claim): (&ObjectKey, &Value),
+    claim_key: &ObjectKey,
     node: Option<&Value>,
     reserved: &[&ObjectKey],
 ) -> Option<ObjectKey> {
+    let claim = cluster.get(claim_key)?;
     let requested_size = parse_milli(text(claim, "/spec/resources/requests/storage"));
     let same = |volume: &Value, field: &str| {
         let pointer = format!("/spec/{field}");
@@ -185,7 +181,7 @@ fn provision(
     zone: Option<String>,
 ) -> Option<ObjectKey> {
     let claim = cluster.get(claim_key)?.clone();
-    let class = storage_class(cluster, &claim)?;
+    let class = cluster.storage_class(&claim)?;
     let provisioner = text(class, "/provisioner").to_owned();
     let name = format!("pvc-{}", uid(&claim));
     let mut value = json!({
@@ -207,7 +203,10 @@ fn provision(
         "status": { "phase": "Pending" },
     });
     if let Some(zone) = zone {
-        value["spec"]["nodeAffinity"] = zones::volume_affinity(&zone);
+        // A cloud's CSI driver provisions the volume in one zone.
+        let in_zone = json!({ "key": LABEL_ZONE, "operator": "In", "values": [zone] });
+        let terms = json!([{ "matchExpressions": [in_zone] }]);
+        value["spec"]["nodeAffinity"] = json!({ "required": { "nodeSelectorTerms": terms } });
     }
     let key = ObjectKey::cluster_scoped(Kind::PersistentVolume, name);
     cluster.insert(&key, value, "csi-provisioner");
@@ -224,21 +223,13 @@ fn bind(cluster: &mut SimCluster, claim_key: &ObjectKey, volume_key: &ObjectKey)
             "resourceVersion": at(&claim, "/metadata/resourceVersion"),
         });
         put(volume, &["spec", "claimRef"], owner);
-        put(
-            volume,
-            &["metadata", "annotations", "pv.kubernetes.io/bound-by-controller"],
-            json!("yes"),
-        );
+        put(volume, &["metadata", "annotations", BOUND_BY_CONTROLLER], json!("yes"));
         put(volume, &["status", "phase"], json!("Bound"));
     });
     cluster.modify(CONTROLLER_MANAGER, claim_key, |claim| {
         put(claim, &["spec", "volumeName"], json!(volume_key.name));
         put(claim, &["metadata", "annotations", "pv.kubernetes.io/bind-completed"], json!("yes"));
-        put(
-            claim,
-            &["metadata", "annotations", "pv.kubernetes.io/bound-by-controller"],
-            json!("yes"),
-        );
+        put(claim, &["metadata", "annotations", BOUND_BY_CONTROLLER], json!("yes"));
         let status = json!({
             "phase": "Bound",
             "accessModes": at(&volume, "/spec/accessModes"),
@@ -270,7 +261,7 @@ impl ClaimUsers {
         let all = self.0.get_or_init(|| {
             let mut all: BTreeMap<ObjectKey, Vec<String>> = BTreeMap::new();
             for (key, pod) in cluster.of_kind(Kind::Pod) {
-                let node = text(pod, "/spec/nodeName");
+                let node = node_name(pod);
                 for claim in pod_claims(key, pod).into_iter().filter(|_| !node.is_empty()) {
                     all.entry(claim).or_default().push(node.to_owned());
                 }
@@ -301,12 +292,12 @@ fn reconcile_claim(cluster: &mut SimCluster, key: &ObjectKey, users: &ClaimUsers
         bind(cluster, key, &named);
         return;
     }
-    let Some(class) = storage_class(cluster, claim) else { return };
+    let Some(class) = cluster.storage_class(claim) else { return };
     let immediate = text(class, "/volumeBindingMode") == "Immediate";
     let is_static = text(class, "/provisioner") == NO_PROVISIONER;
     if text(claim, "/spec/volumeName").is_empty() {
         if immediate {
-            let found = find_volume(cluster, &FreeVolumes::new(cluster), (key, claim), None, &[]);
+            let found = find_volume(cluster, &FreeVolumes::new(cluster), key, None, &[]);
             let found =
                 found.or_else(|| if is_static { None } else { provision(cluster, key, None) });
             if let Some(volume) = found {
@@ -401,4 +392,59 @@ fn reconcile_volume(cluster: &mut SimCluster, key: &ObjectKey) {
         }
         _ => {}
     }
+}
+
+/// The index key for volumes that are not tied to one hostname.
+const ANY_HOST: &str = "";
+
+/// The volumes that were unbound when a controller's pass began, by StorageClass and host. The
+/// index avoids comparing a PVC with the volumes of every node.
+pub(crate) struct FreeVolumes(BTreeMap<String, BTreeMap<String, Vec<ObjectKey>>>);
+
+impl FreeVolumes {
+    pub(crate) fn new(cluster: &SimCluster) -> Self {
+        let mut free = Self(BTreeMap::new());
+        for (key, volume) in
+            cluster.of_kind(Kind::PersistentVolume).filter(|(_, volume)| is_free(volume))
+        {
+            let by_host =
+                free.0.entry(text(volume, "/spec/storageClassName").to_owned()).or_default();
+            by_host
+                .entry(pinned_host(volume).unwrap_or(ANY_HOST).to_owned())
+                .or_default()
+                .push(key.clone());
+        }
+        free
+    }
+
+    /// Returns the hosts with free volumes of a PVC's StorageClass. `None` if over `max`, or if a volume has no fixed host.
+    pub(crate) fn candidate_hosts(&self, claim: &Value, max: usize) -> Option<Vec<&str>> {
+        let hosts = self.0.get(text(claim, "/spec/storageClassName"))?;
+        let are_few = hosts.len() <= max && !hosts.contains_key(ANY_HOST);
+        are_few.then(|| hosts.keys().map(String::as_str).collect())
+    }
+
+    /// Returns the volumes of a PVC's StorageClass that `node` may be able to use, or all of them if `node` is `None`.
+    pub(crate) fn candidates(&self, claim: &Value, node: Option<&Value>) -> Vec<&ObjectKey> {
+        let Some(hosts) = self.0.get(text(claim, "/spec/storageClassName")) else {
+            return Vec::new();
+        };
+        let Some(node) = node else { return hosts.values().flatten().collect() };
+        let reachable = topology_domain(node, LABEL_HOSTNAME).into_iter().chain([ANY_HOST]);
+        reachable.filter_map(|host| hosts.get(host)).flatten().collect()
+    }
+}
+
+fn is_free(volume: &Value) -> bool {
+    matches!(text(volume, "/status/phase"), "Available" | "Pending")
+}
+
+/// Returns the hostname that a volume is tied to, if there is exactly one.
+fn pinned_host(volume: &Value) -> Option<&str> {
+    let [term] = list(volume, "/spec/nodeAffinity/required/nodeSelectorTerms") else { return None };
+    let rule = list(term, "/matchExpressions")
+        .iter()
+        .find(|rule| rule["key"] == LABEL_HOSTNAME && rule["operator"] == "In")?;
+    let [host] = list(rule, "/values") else { return None };
+    host.as_str()
 }

@@ -8,8 +8,8 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::step::Action;
 
 use super::state::SafetyMonitor;
-use crate::rehearsal::monitors::queries::{label, text};
 use crate::sandbox::SimCluster;
+use crate::sandbox::values::{label, text};
 
 /// True for a ConfigMap beside the state, such as the list of backups. It has no stack label, and commands rewrite it without the lock.
 pub(super) fn is_record(key: &ObjectKey, value: &Value) -> bool {
@@ -45,7 +45,7 @@ impl SafetyMonitor {
             // The members export concurrently, after one check of the lock. `BeforeExport` covers that check.
             DataRequest::Operate(_, _, DataOperation::Clean | DataOperation::Export(..)) => {}
             DataRequest::Operate(_, member, _) => {
-                self.check_lock_holder(cluster, (holder, false), &member.pod);
+                self.check_lock_holder(cluster, holder, false, &member.pod);
             }
             _ => {}
         }

@@ -2,11 +2,11 @@
 //! when unused.
 
 use serde_json::Value;
-use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_TASK, LABEL_TIER, ObjectKey, at};
+use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_TASK, LABEL_TIER, ObjectKey};
 use tsinfra_model::plan::actions::job::TASK_SCRUB;
 
 use super::state::{Actor, SafetyMonitor};
-use crate::rehearsal::monitors::queries::{label, text};
+use crate::sandbox::values::{at, label, node_name, text, uid};
 use crate::sandbox::{PodStage, SimCluster};
 
 impl SafetyMonitor {
@@ -16,9 +16,8 @@ impl SafetyMonitor {
             return;
         }
         let path = text(manifest, "/spec/template/spec/volumes/0/hostPath/path");
-        let nodes = at(manifest, "/spec/template/spec/nodeSelector");
-        let node =
-            nodes.and_then(|selector| selector.get(LABEL_HOSTNAME)?.as_str()).unwrap_or_default();
+        let selector = at(manifest, "/spec/template/spec/nodeSelector");
+        let node = selector[LABEL_HOSTNAME].as_str().unwrap_or_default();
         if !actor.may_delete {
             self.report(format!("rule 9: {path} on {node} is wiped without `--consent`"));
         }
@@ -29,7 +28,7 @@ impl SafetyMonitor {
         let is_released = volume.is_some_and(|(_, volume)| {
             let claim = text(volume, "/spec/claimRef/uid");
             text(volume, "/status/phase") == "Released"
-                && !claims.any(|(_, live)| text(live, "/metadata/uid") == claim)
+                && !claims.any(|(_, live)| uid(live) == claim)
         });
         if !is_released {
             self.report(format!("rule 8: {path} on {node} is wiped while it may be in use"));
@@ -39,13 +38,11 @@ impl SafetyMonitor {
     /// Rule 8: a volume is never bound while a Job wipes its directory.
     pub(super) fn check_wiped_volumes_unbound(&mut self, cluster: &SimCluster) {
         for (pod, value) in cluster.of_kind(Kind::Pod) {
-            let has_exited =
-                cluster.pods.get(pod).is_none_or(|life| life.stage == PodStage::Exited);
+            let has_exited = matches!(cluster.pod_stage(pod), None | Some(PodStage::Exited));
             if has_exited || label(value, LABEL_TASK) != TASK_SCRUB {
                 continue;
             }
-            let (node, path) =
-                (text(value, "/spec/nodeName"), text(value, "/spec/volumes/0/hostPath/path"));
+            let (node, path) = (node_name(value), text(value, "/spec/volumes/0/hostPath/path"));
             let mut volumes = cluster.of_kind(Kind::PersistentVolume);
             let bound = |volume: &Value| {
                 is_volume_at(volume, node, path) && text(volume, "/status/phase") == "Bound"
@@ -80,8 +77,7 @@ impl SafetyMonitor {
             ));
         }
         let mounts_directory = |pod: &Value| {
-            text(pod, "/spec/nodeName") == node
-                && text(pod, "/spec/volumes/0/hostPath/path") == path
+            node_name(pod) == node && text(pod, "/spec/volumes/0/hostPath/path") == path
         };
         if cluster.of_kind(Kind::Pod).any(|(_, pod)| mounts_directory(pod)) {
             self.report(format!(

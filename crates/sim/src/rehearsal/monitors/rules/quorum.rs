@@ -8,15 +8,14 @@ use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_planning::desired::labels::domain_title;
 
-use super::state::SafetyMonitor;
-use crate::rehearsal::monitors::queries::{
-    cluster_sets, domain, is_member, is_orphaned, is_ready, label, pods_of, replicas, text,
-};
+use super::state::{QuorumGroup, ReadyMembers, SafetyMonitor};
+use crate::rehearsal::monitors::queries::{domain, is_member, is_orphaned, pods_of, replicas};
 use crate::sandbox::SimCluster;
+use crate::sandbox::values::{at, is_ready, label, text};
 
 struct MemberCounts {
-    desired: BTreeMap<(String, String), usize>,
-    ready: BTreeMap<(String, String), usize>,
+    desired: BTreeMap<QuorumGroup, usize>,
+    ready: BTreeMap<QuorumGroup, usize>,
     with_storage: BTreeSet<String>,
 }
 
@@ -24,25 +23,14 @@ impl SafetyMonitor {
     /// Rules 3 and 4: a StatefulSet restarts only if tsinfra last saw all other StatefulSets of the same quorum fully ready.
     pub(super) fn check_restart(&mut self, known: &SimCluster, object: &ObjectKey) {
         let Some(set) = known.get(object) else { return };
-        let quorum = (label(set, LABEL_CLUSTER).to_owned(), domain(set).to_owned());
-        let peers: Vec<(&ObjectKey, &Value)> = cluster_sets(known, &self.names, object, &quorum.0)
-            .filter(|(_, peer)| {
-                self.is_ours(peer)
-                    && label(peer, LABEL_CLUSTER) == quorum.0
-                    && domain(peer) == quorum.1
-            })
-            .collect();
-        let counts = |(key, peer): &(&ObjectKey, &Value)| {
-            let ready = pods_of(known, key).filter(|pod| is_ready(pod)).count() as u64;
-            (ready, replicas(peer))
-        };
-        let any_ready = peers.iter().any(|peer| counts(peer).0 > 0);
-        let degraded = peers.iter().find(|peer| {
-            let (ready, wanted) = counts(peer);
-            peer.0 != object && ready < wanted
-        });
-        if let (true, Some((other, _))) = (any_ready, degraded) {
-            let other = (*other).clone();
+        let mut peers = self.sets_of(known, object, label(set, LABEL_CLUSTER));
+        peers.retain(|(_, peer)| domain(peer) == domain(set));
+        let ready =
+            |key: &ObjectKey| pods_of(known, key).filter(|pod| is_ready(pod)).count() as u64;
+        let any_ready = peers.iter().any(|(key, _)| ready(key) > 0);
+        let degraded =
+            peers.iter().find(|(key, peer)| *key != object && ready(key) < replicas(peer));
+        if any_ready && let Some((other, _)) = degraded {
             self.report(format!("rule 3: {object} restarts while members of {other} are down"));
         }
     }
@@ -55,25 +43,17 @@ impl SafetyMonitor {
         object: &ObjectKey,
         pod: &Value,
     ) {
-        let set = names::set_of_pod(object).and_then(|set| known.get(&set));
-        if set.is_none_or(|set| text(set, "/spec/updateStrategy/type") != "OnDelete") {
+        let is_on_delete = |set| text(set, "/spec/updateStrategy/type") == "OnDelete";
+        let set = names::set_of_pod(object).filter(|set| known.get(set).is_some_and(is_on_delete));
+        let Some(set) = set else {
             return self.report(format!("rule 4: {object} is deleted while it is ready"));
-        }
+        };
         let cluster = label(pod, LABEL_CLUSTER);
         if self.full_restarts.contains(cluster) || !known.is_serving(object) {
             return;
         }
-        let peers = cluster_sets(
-            known,
-            &self.names,
-            names::set_of_pod(object).as_ref().unwrap_or(object),
-            cluster,
-        )
-        .filter(|(_, set)| {
-            self.is_ours(set)
-                && label(set, LABEL_CLUSTER) == cluster
-                && domain(set) == label(pod, LABEL_DOMAIN)
-        });
+        let peers = self.sets_of(known, &set, cluster).into_iter();
+        let peers = peers.filter(|(_, peer)| domain(peer) == label(pod, LABEL_DOMAIN));
         let pods =
             peers.flat_map(|(key, set)| (0..replicas(set)).map(move |ordinal| (key, ordinal)));
         let mut members = pods.filter(|(set, ordinal)| is_member(known, set, *ordinal));
@@ -91,43 +71,19 @@ impl SafetyMonitor {
     pub(super) fn check_quorums(&mut self, cluster: &SimCluster) {
         let MemberCounts { desired, ready, with_storage: storing } = self.count_members(cluster);
         // A fully deleted cluster may be created again.
-        let existing: BTreeSet<&str> =
-            desired.keys().map(|(cluster, _)| cluster.as_str()).collect();
+        let existing: BTreeSet<&str> = desired.keys().map(|group| group.cluster.as_str()).collect();
         let exists =
             |cluster: &String| existing.contains(cluster.as_str()) || storing.contains(cluster);
-        self.full_size.retain(|(cluster, _), _| exists(cluster));
+        self.full_size.retain(|group, _| exists(&group.cluster));
         self.deleting.retain(exists);
         self.bootstrapped.retain(exists);
         self.exempt_stopped_clusters(cluster);
-        for (quorum, desired) in &desired {
-            let ready = ready.get(quorum).copied().unwrap_or(0);
-            let full = self.full_size.get(quorum).copied();
-            if let Some(full) = full.filter(|_| !self.deleting.contains(&quorum.0)) {
-                let min_ready = self.min_ready.entry(quorum.clone()).or_insert((ready, full));
-                // The number of members can change, so the members that are down are compared.
-                if full.saturating_sub(ready) > min_ready.1.saturating_sub(min_ready.0) {
-                    *min_ready = (ready, full);
-                }
-            }
-            if ready == *desired {
-                self.full_size.insert(quorum.clone(), ready);
-                if !self.deleting.contains(&quorum.0) {
-                    self.min_ready.entry(quorum.clone()).or_insert((ready, ready));
-                }
-            } else if full.is_some_and(|full| ready + 1 < full)
-                && !self.deleting.contains(&quorum.0)
-                && !self.full_restarts.contains(&quorum.0)
-            {
-                let (full, (cluster, domain)) = (full.unwrap_or_default(), quorum);
-                let role = domain_title(domain);
-                self.report(format!(
-                    "rule 4: only {ready} of {full} {role} members of {cluster} are ready"
-                ));
-            }
+        for (group, desired) in &desired {
+            self.check_quorum(group, ready.get(group).copied().unwrap_or(0), *desired);
         }
         let is_upgraded = |name: &String| {
-            let all_ready = desired.iter().all(|(quorum, desired)| {
-                quorum.0 != *name || ready.get(quorum).copied().unwrap_or(0) == *desired
+            let all_ready = desired.iter().all(|(group, desired)| {
+                group.cluster != *name || ready.get(group).copied().unwrap_or(0) == *desired
             });
             let mut pods =
                 cluster.of_kind(Kind::Pod).filter(|(_, pod)| label(pod, LABEL_CLUSTER) == name);
@@ -136,7 +92,7 @@ impl SafetyMonitor {
         self.full_restarts =
             self.full_restarts.iter().filter(|name| !is_upgraded(name)).cloned().collect();
         for cluster in storing {
-            let control = (cluster.clone(), "control".to_owned());
+            let control = QuorumGroup { cluster: cluster.clone(), domain: "control".to_owned() };
             let must_wait =
                 self.with_control_pool.contains(&cluster) && !self.bootstrapped.contains(&cluster);
             if must_wait
@@ -145,6 +101,31 @@ impl SafetyMonitor {
             {
                 self.report(format!(
                     "order: storage members of {cluster} start before all control members are ready"
+                ));
+            }
+        }
+    }
+
+    fn check_quorum(&mut self, group: &QuorumGroup, ready: usize, desired: usize) {
+        let QuorumGroup { cluster, domain } = group;
+        let full = self.full_size.get(group).copied();
+        if ready == desired {
+            self.full_size.insert(group.clone(), ready);
+        }
+        if self.deleting.contains(cluster) {
+            return;
+        }
+        if let Some(total) = full.or((ready == desired).then_some(ready)) {
+            let now = ReadyMembers { ready, total };
+            let min_ready = self.min_ready.entry(group.clone()).or_insert(now);
+            // The number of members can change, so the members that are down are compared.
+            if now.down() > min_ready.down() {
+                *min_ready = now;
+            }
+            if ready != desired && now.down() > 1 && !self.full_restarts.contains(cluster) {
+                let role = domain_title(domain);
+                self.report(format!(
+                    "rule 4: only {ready} of {total} {role} members of {cluster} are ready"
                 ));
             }
         }
@@ -175,9 +156,13 @@ impl SafetyMonitor {
             }
         }
         let owned = |counts: BTreeMap<(&str, &str), usize>| {
+            let group = |cluster: &str, domain: &str| QuorumGroup {
+                cluster: cluster.into(),
+                domain: domain.into(),
+            };
             counts
                 .into_iter()
-                .map(|((cluster, domain), count)| ((cluster.to_owned(), domain.to_owned()), count))
+                .map(|((cluster, domain), count)| (group(cluster, domain), count))
                 .collect()
         };
         MemberCounts {
@@ -198,10 +183,9 @@ impl SafetyMonitor {
         let Some(set) = names::set_of_pod(key).and_then(|set| cluster.get(&set)) else {
             return false;
         };
-        let images = [(pod, "/spec"), (set, "/spec/template/spec")];
-        let [running, desired] =
-            images.map(|(value, at)| text(value, &format!("{at}/containers/0/image")));
-        let version = |image: &str| image.rsplit(':').next().unwrap_or_default().to_owned();
-        !driver(*engine).versions_interoperate(&version(running), &version(desired))
+        let [running, desired] = [pod, at(set, "/spec/template")].map(|pod| {
+            text(pod, "/spec/containers/0/image").rsplit(':').next().unwrap_or_default()
+        });
+        !driver(*engine).versions_interoperate(running, desired)
     }
 }

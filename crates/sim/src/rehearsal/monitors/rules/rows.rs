@@ -9,8 +9,8 @@ use tsinfra_model::observed::replication::variable;
 use tsinfra_model::plan::step::Action;
 
 use super::state::{Actor, SafetyMonitor};
-use crate::rehearsal::monitors::queries::{is_ready, label};
 use crate::sandbox::SimCluster;
+use crate::sandbox::values::{is_ready, label};
 
 fn has_metrics(pod: &Value) -> bool {
     let replication = driver(EngineKind::Iotdb).info().replication;
@@ -26,9 +26,8 @@ impl SafetyMonitor {
         actor: &Actor<'_>,
         action: &Action,
     ) {
-        let known = actor.last_observed.unwrap_or(cluster);
-        let sim =
-            |name: &str| known.databases.get(&format!("{}/{name}", self.namespace))?.replicating();
+        let known = actor.known(cluster);
+        let sim = |name: &str| known.database(&self.namespace, name)?.replicating();
         match action {
             Action::Delete { object, .. } if object.kind == Kind::Pod => {
                 let Some(pod) = known.get(object).filter(|pod| is_ready(pod)) else { return };

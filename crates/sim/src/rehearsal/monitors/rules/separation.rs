@@ -9,14 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::engine::{Topology, host};
 use db_engine::placement::separation_loss::FailureDomain;
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
-use tsinfra_model::observed::{DatabaseScope, DatabaseView, ReadScope};
+use tsinfra_model::observed::{DatabaseScope, DatabaseView};
 use tsinfra_model::stack::Stack;
-use tsinfra_model::world::World as _;
 use tsinfra_planning::planner::rules::databases::colocation::consent_address;
 
 use super::state::{PlacementWatch, SafetyMonitor, SeparationMonitor};
-use crate::rehearsal::monitors::queries::text;
-use crate::sandbox::{Sandbox, SimCluster, now};
+use crate::sandbox::values::{label, node_name};
+use crate::sandbox::{SimCluster, databases};
 
 impl SeparationMonitor {
     /// Creates the monitor for replica placement. `original_name` returns the name that a cluster was created with.
@@ -55,8 +54,7 @@ impl SafetyMonitor {
     /// Checks the replica placement of each cluster that has finished executing its statements.
     pub(super) fn check_idle_clusters(&mut self, cluster: &SimCluster) {
         let is_done = |watch: &&PlacementWatch| {
-            let DatabaseScope { namespace, cluster: name, .. } = &watch.database;
-            let simulated = cluster.databases.get(&format!("{namespace}/{name}"));
+            let simulated = cluster.database(&watch.database.namespace, &watch.database.cluster);
             watch.holders.is_empty()
                 || simulated.is_none_or(|database| !database.has_pending_work())
         };
@@ -102,10 +100,9 @@ impl PlacementWatch {
         let is_first = self.locations.is_empty();
         for address in topology.members.keys() {
             let pod = ObjectKey::namespaced(Kind::Pod, &self.database.namespace, host(address));
-            let node = cluster.get(&pod).map_or("", |pod| text(pod, "/spec/nodeName"));
-            let live = cluster.get(&ObjectKey::cluster_scoped(Kind::Node, node));
-            let zone = live
-                .map(|node| node["metadata"]["labels"][LABEL_ZONE].as_str().unwrap_or_default());
+            let node = cluster.get(&pod).map_or("", node_name);
+            let live = cluster.node(node);
+            let zone = live.map(|node| label(node, LABEL_ZONE));
             let found = [live.map(|_| node), zone].map(|name| name.map(str::to_owned));
             let is_added = is_autoscaled && !is_first && !self.locations.contains_key(address);
             let first = self.locations.entry(address.clone()).or_insert_with(|| found.clone());
@@ -146,9 +143,7 @@ impl PlacementWatch {
 }
 
 fn topology(cluster: &SimCluster, database: &DatabaseScope) -> Option<Topology> {
-    let scope = ReadScope { databases: vec![database.clone()], ..ReadScope::default() };
-    let mut seen = now(Sandbox::from_snapshot(cluster.clone()).observe(&scope)).ok()?;
-    match seen.databases.remove(&database.cluster)? {
+    match databases::view(cluster, database) {
         DatabaseView::Available(topology) => Some(topology),
         DatabaseView::Absent | DatabaseView::Unreachable { .. } => None,
     }

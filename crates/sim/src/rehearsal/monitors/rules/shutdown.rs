@@ -4,10 +4,9 @@ use serde_json::Value;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STOPPED, ObjectKey};
 
 use super::state::SafetyMonitor;
-use crate::rehearsal::monitors::queries::{
-    cluster_sets, domain, is_ready, label, pods_of, replicas, text,
-};
+use crate::rehearsal::monitors::queries::{domain, pods_of, replicas};
 use crate::sandbox::SimCluster;
+use crate::sandbox::values::{is_ready, label, node_name};
 
 impl SafetyMonitor {
     /// Checks the scaling of a StatefulSet that is marked as stopped. Returns false if the scaling is not a stop or a start, so that
@@ -15,7 +14,8 @@ impl SafetyMonitor {
     pub(super) fn check_shutdown(
         &mut self,
         known: &SimCluster,
-        (set, live): (&ObjectKey, &Value),
+        set: &ObjectKey,
+        live: &Value,
         to: u64,
     ) -> bool {
         let (name, recorded) =
@@ -26,15 +26,9 @@ impl SafetyMonitor {
         if !is_stop && !is_start {
             return false;
         }
-        let peers = cluster_sets(known, &self.names, set, name).filter(|(_, peer)| {
-            self.is_ours(peer) && label(peer, LABEL_CLUSTER) == name && domain(peer) != domain(live)
-        });
-        let is_reachable = |pod: &Value| {
-            let node = text(pod, "/spec/nodeName");
-            let node = known.get(&ObjectKey::cluster_scoped(Kind::Node, node));
-            node.is_some_and(is_ready)
-        };
-        let mut peers = peers.collect::<Vec<_>>().into_iter();
+        let peers = self.sets_of(known, set, name).into_iter();
+        let mut peers = peers.filter(|(_, peer)| domain(peer) != domain(live));
+        let is_reachable = |pod: &Value| known.node(node_name(pod)).is_some_and(is_ready);
         let violation = match (is_stop, domain(live) == "control") {
             (true, true) => peers
                 .any(|(key, peer)| replicas(peer) > 0 || pods_of(known, key).any(is_reachable))
@@ -55,7 +49,7 @@ impl SafetyMonitor {
         let sets = cluster.of_kind(Kind::StatefulSet).map(|(_, set)| set);
         let marked = sets.filter(|set| self.is_ours(set) && !label(set, LABEL_STOPPED).is_empty());
         for name in marked.map(|set| label(set, LABEL_CLUSTER)).collect::<Vec<&str>>() {
-            self.full_size.retain(|(other, _), _| other != name);
+            self.full_size.retain(|group, _| group.cluster != name);
             self.bootstrapped.insert(name.to_owned());
         }
     }

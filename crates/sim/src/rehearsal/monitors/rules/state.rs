@@ -7,12 +7,14 @@ use db_engine::cluster::EngineKind;
 use db_engine::placement::separation_loss::FailureDomain;
 use serde_json::Value;
 use tsinfra_model::inventory::Inventory;
-use tsinfra_model::k8s::object::{LABEL_STACK, ObjectKey};
+use tsinfra_model::k8s::object::{LABEL_CLUSTER, LABEL_STACK, ObjectKey};
+use tsinfra_model::lock::StackLock;
+use tsinfra_model::names;
 use tsinfra_model::names::NameIndex;
 use tsinfra_model::observed::DatabaseScope;
 
-use crate::rehearsal::monitors::queries::label;
 use crate::sandbox::SimCluster;
+use crate::sandbox::values::label;
 
 /// The tsinfra process that sent a request.
 #[derive(Clone, Copy, Debug)]
@@ -24,6 +26,33 @@ pub struct Actor<'a> {
     /// True if the request arrived late. The lock may then already record a later step than the request's.
     pub is_delayed: bool,
     pub last_observed: Option<&'a SimCluster>,
+}
+
+impl<'a> Actor<'a> {
+    /// Returns the cluster as the process last observed it, or `cluster` before any observation.
+    pub(super) fn known(&self, cluster: &'a SimCluster) -> &'a SimCluster {
+        self.last_observed.unwrap_or(cluster)
+    }
+}
+
+/// The members of a cluster of which at most one may be down.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct QuorumGroup {
+    pub cluster: String,
+    /// `control`, `storing` or `compute`.
+    pub domain: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReadyMembers {
+    pub ready: usize,
+    pub total: usize,
+}
+
+impl ReadyMembers {
+    pub(crate) fn down(self) -> usize {
+        self.total.saturating_sub(self.ready)
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -53,10 +82,10 @@ pub struct SafetyMonitor {
     pub(super) scaled_in: BTreeSet<(ObjectKey, u64)>,
     /// The last `spec.replicas` of each StatefulSet.
     pub(super) replicas: BTreeMap<ObjectKey, u64>,
-    /// The number of members when all were last ready, by cluster and member group (`control` or `storing`).
-    pub(super) full_size: BTreeMap<(String, String), usize>,
+    /// The number of members when all were last ready.
+    pub(super) full_size: BTreeMap<QuorumGroup, usize>,
     /// See [`Self::min_ready`].
-    pub(super) min_ready: BTreeMap<(String, String), (usize, usize)>,
+    pub(super) min_ready: BTreeMap<QuorumGroup, ReadyMembers>,
     /// Clusters being deleted, which are exempt from the quorum rules.
     pub(super) deleting: BTreeSet<String>,
     /// The engine of each cluster, by the name that the cluster was created with.
@@ -115,8 +144,8 @@ impl SafetyMonitor {
         self.violations.iter().cloned().collect()
     }
 
-    /// The lowest ready count since all members were ready, and the total, by cluster and group (`control` or `storing`).
-    pub fn min_ready(&self) -> BTreeMap<(String, String), (usize, usize)> {
+    /// The lowest ready count of each group since all of its members were ready.
+    pub fn min_ready(&self) -> BTreeMap<QuorumGroup, ReadyMembers> {
         self.min_ready.clone()
     }
 
@@ -127,6 +156,22 @@ impl SafetyMonitor {
     /// Tolerates a missing inventory, because a third party deleted it.
     pub fn allow_missing_inventory(&mut self) {
         self.allows_missing_inventory = true;
+    }
+
+    /// Returns the stack's StatefulSets of a database cluster, in the namespace of `set`.
+    pub(super) fn sets_of<'a>(
+        &self,
+        world: &'a SimCluster,
+        set: &ObjectKey,
+        cluster: &str,
+    ) -> Vec<(&'a ObjectKey, &'a Value)> {
+        let name = names::cluster_prefix(cluster, self.names.has_custom_names(cluster));
+        let sets = world.with_prefix(ObjectKey { name, ..set.clone() });
+        sets.filter(|(_, set)| self.is_ours(set) && label(set, LABEL_CLUSTER) == cluster).collect()
+    }
+
+    pub(crate) fn lease<'a>(&self, cluster: &'a SimCluster) -> Option<&'a Value> {
+        cluster.get(&StackLock::key(&self.namespace, &self.stack))
     }
 
     pub(super) fn is_ours(&self, value: &Value) -> bool {
