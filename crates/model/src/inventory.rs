@@ -168,17 +168,8 @@ pub struct UncleanStop {
 
 impl Inventory {
     pub fn new(stack: &str, namespace: &str) -> Self {
-        Self {
-            format: INVENTORY_FORMAT,
-            stack: stack.to_owned(),
-            namespace: namespace.to_owned(),
-            items: BTreeMap::new(),
-            clusters: BTreeMap::new(),
-            names: RenameMap::default(),
-            pools: NameIndex::default(),
-            stranded_volumes: BTreeSet::new(),
-            inputs: BTreeSet::new(),
-        }
+        let (stack, namespace) = (stack.to_owned(), namespace.to_owned());
+        Self { format: INVENTORY_FORMAT, stack, namespace, ..Self::default() }
     }
 
     /// True if two states have the same objects, clusters and names. A missing state (`None`) equals a state without objects.

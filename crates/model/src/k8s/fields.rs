@@ -105,9 +105,7 @@ fn is_server_field(depth: usize, in_metadata: bool, field: &str) -> bool {
     match depth {
         1 => matches!(field, "apiVersion" | "kind" | "status"),
         2 if in_metadata => {
-            let server_fields =
-                SERVER_FIELDS.iter().filter_map(|path| path.strip_prefix(".metadata."));
-            server_fields.into_iter().any(|name| name == field)
+            SERVER_FIELDS.iter().any(|path| path.strip_prefix(".metadata.") == Some(field))
         }
         _ => false,
     }

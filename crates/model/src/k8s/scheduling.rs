@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 
 use super::object::LABEL_ZONE;
+use super::pod_patch::items;
 use super::views::{NodeView, ObjectView, PodView, VolumeView};
 
 /// The reason that a node does not accept a pod.
@@ -73,12 +74,12 @@ pub fn is_restricted(volume: &Value) -> bool {
 /// Returns the only zone that a volume's node affinity names. CSI drivers use their own labels, such as
 /// `topology.ebs.csi.aws.com/zone`.
 pub fn zone_of_volume(volume: &Value) -> Option<&str> {
-    let terms = VolumeView(volume).node_terms().flat_map(|term| list(term, "matchExpressions"));
+    let terms = VolumeView(volume).node_terms().flat_map(|term| items(term, "matchExpressions"));
     let named = terms.filter(|requirement| {
         text(requirement, "key").ends_with("/zone") && requirement["operator"] == "In"
     });
     let mut zones =
-        named.flat_map(|requirement| list(requirement, "values")).filter_map(Value::as_str);
+        named.flat_map(|requirement| items(requirement, "values")).filter_map(Value::as_str);
     let first = zones.next()?;
     zones.all(|zone| zone == first).then_some(first)
 }
@@ -91,7 +92,7 @@ pub fn matches_terms<'a>(
     let node = ObjectView(node);
     terms.len() == 0
         || terms.any(|term| {
-            let (labels, fields) = (list(term, "matchExpressions"), list(term, "matchFields"));
+            let (labels, fields) = (items(term, "matchExpressions"), items(term, "matchFields"));
             // An empty term matches no node.
             labels.len() + fields.len() > 0
                 && labels
@@ -102,7 +103,7 @@ pub fn matches_terms<'a>(
 }
 
 fn meets(requirement: &Value, value: Option<&str>) -> bool {
-    let values = list(requirement, "values");
+    let values = items(requirement, "values");
     let is_listed = value.is_some_and(|value| values.iter().any(|listed| listed == value));
     let number = |text: Option<&str>| text?.parse::<i64>().ok();
     let numbers = || number(value).zip(number(values.first().and_then(Value::as_str)));
@@ -129,8 +130,4 @@ fn tolerates(pod: PodView<'_>, taint: &Value) -> bool {
 
 fn text<'a>(value: &'a Value, field: &str) -> &'a str {
     value[field].as_str().unwrap_or_default()
-}
-
-fn list<'a>(value: &'a Value, field: &str) -> &'a [Value] {
-    value[field].as_array().map_or(&[], Vec::as_slice)
 }

@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 
+use super::pod_patch::items;
 use crate::k8s::object::Labels;
 use crate::k8s::views::matches_selector;
 
@@ -39,10 +40,8 @@ impl Traffic<'_> {
             TrafficDirection::Egress => ("Egress", "egress", "to"),
         };
         let isolates = |spec: &Value| {
-            let has_type = match items(&spec["policyTypes"]) {
-                [] => {
-                    self.direction == TrafficDirection::Ingress || !items(&spec[rules]).is_empty()
-                }
+            let has_type = match items(spec, "policyTypes") {
+                [] => self.direction == TrafficDirection::Ingress || !items(spec, rules).is_empty(),
                 types => types.iter().any(|listed| listed == kind),
             };
             has_type
@@ -50,11 +49,11 @@ impl Traffic<'_> {
                     || matches_selector(&spec["podSelector"], self.pod))
         };
         let allows = |rule: &Value| {
-            any_or_empty(&rule[peers], |peer| self.matches_peer(peer))
-                && any_or_empty(&rule["ports"], |port| self.matches_port(port))
+            any_or_empty(items(rule, peers), |peer| self.matches_peer(peer))
+                && any_or_empty(items(rule, "ports"), |port| self.matches_port(port))
         };
         let isolating = || policies.iter().filter(|(_, policy)| isolates(&policy["spec"]));
-        if isolating().any(|(_, policy)| items(&policy["spec"][rules]).iter().any(allows)) {
+        if isolating().any(|(_, policy)| items(&policy["spec"], rules).iter().any(allows)) {
             Vec::new()
         } else {
             isolating().map(|(name, _)| *name).collect()
@@ -81,11 +80,7 @@ impl Traffic<'_> {
     }
 }
 
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
-}
-
 /// In a NetworkPolicy rule, an empty or missing list matches everything.
-fn any_or_empty(list: &Value, matches: impl Fn(&Value) -> bool) -> bool {
-    items(list).is_empty() || items(list).iter().any(matches)
+fn any_or_empty(list: &[Value], matches: impl Fn(&Value) -> bool) -> bool {
+    list.is_empty() || list.iter().any(matches)
 }

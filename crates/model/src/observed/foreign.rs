@@ -45,7 +45,7 @@ impl<'a> ForeignSet<'a> {
     pub fn read(observed: &'a Observed, key: &'a ObjectKey) -> Option<Self> {
         let live = observed.objects.get(key)?;
         live.as_set().template().containers().find_map(|container| {
-            let mut resolved = container::resolve(observed, (key, live), container);
+            let mut resolved = container::resolve(observed, key, live, container);
             EngineKind::with_dialects().find_map(|engine| {
                 resolved.has_engine_image =
                     has_image_word(&resolved.image, driver(engine).info().image_words);

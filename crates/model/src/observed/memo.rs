@@ -30,7 +30,7 @@ impl<T: Clone> Memo<T> {
         if entry.is_none() {
             let (value, managers) = (Arc::downgrade(&live.value), Arc::downgrade(&live.managers));
             // If a clone stored a result first, keep that result.
-            drop(self.0.set(MemoEntry { value, managers, result: result.clone() }));
+            let _ = self.0.set(MemoEntry { value, managers, result: result.clone() });
         }
         result
     }

@@ -50,7 +50,10 @@ fn fully_dropped_element(
     let ends = (1..=path.0.len()).filter(|end| matches!(path.0[end - 1], PathElement::Keyed(_)));
     let elements = ends.map(|end| &path.0[..end]);
     let mut dropped_elements = elements.filter(|element| {
-        live_paths.iter().filter(|one| one.0.starts_with(element)).all(|one| dropped.contains(one))
+        live_paths
+            .iter()
+            .filter(|leaf| leaf.0.starts_with(element))
+            .all(|leaf| dropped.contains(leaf))
     });
     dropped_elements.next().map(|element| FieldPath(element.to_vec()))
 }
@@ -86,7 +89,7 @@ fn overlay(place: MergePosition<'_>, live: &mut Value, desired: &Value) {
         }
         (Value::Array(list), Value::Array(desired), MergeStrategy::Keyed(keys)) => {
             for desired in desired {
-                let place = list.iter().position(|one| is_same_element(keys, one, desired));
+                let place = list.iter().position(|live| is_same_element(keys, live, desired));
                 let index = place.unwrap_or_else(|| {
                     list.push(Value::Object(Map::new()));
                     list.len() - 1

@@ -188,7 +188,7 @@ fn push_keyed(name: &mut String, keys: &[&str], element: &Value) {
         name.push('=');
         match element.get(*key).unwrap_or(&Value::Null) {
             Value::String(text) if is_plain(text) => name.push_str(text),
-            value => drop(write!(name, "{value}")),
+            value => name.push_str(&value.to_string()),
         }
     }
     name.push(']');

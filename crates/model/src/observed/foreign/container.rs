@@ -21,16 +21,18 @@ pub fn config_maps(key: &ObjectKey, set: &LiveObject) -> BTreeSet<ObjectKey> {
     let variables = pod.containers().flat_map(ContainerView::env).filter_map(EnvView::config_map);
     let names =
         sources.chain(variables).chain(pod.volumes().filter_map(|volume| volume.config_map()));
-    names
-        .map(|name| ObjectKey { kind: Kind::ConfigMap, name: name.to_owned(), ..key.clone() })
-        .collect()
+    names.map(|name| config_map_key(key, name)).collect()
+}
+
+fn config_map_key(set: &ObjectKey, name: &str) -> ObjectKey {
+    ObjectKey { kind: Kind::ConfigMap, name: name.to_owned(), ..set.clone() }
 }
 
 /// True if an image's repository path contains one of `words`. The registry's host and the tag do not identify the program.
 pub fn has_image_word(image: &str, words: &[&str]) -> bool {
     let has_host = |first: &str| first.contains(['.', ':']);
     let path =
-        image.split_once('/').filter(|parts| has_host(parts.0)).map_or(image, |parts| parts.1);
+        image.split_once('/').filter(|(first, _)| has_host(first)).map_or(image, |(_, path)| path);
     let path = path.split([':', '@']).next().unwrap_or_default();
     words.iter().any(|word| path.contains(word))
 }
@@ -38,15 +40,12 @@ pub fn has_image_word(image: &str, words: &[&str]) -> bool {
 /// Resolves a container as it runs in the StatefulSet's first pod.
 pub(super) fn resolve(
     observed: &Observed,
-    (key, set): (&ObjectKey, &LiveObject),
+    key: &ObjectKey,
+    set: &LiveObject,
     container: ContainerView<'_>,
 ) -> ForeignContainer {
     let data = |name: &str| {
-        let live = observed.objects.get(&ObjectKey {
-            kind: Kind::ConfigMap,
-            name: name.to_owned(),
-            ..key.clone()
-        });
+        let live = observed.objects.get(&config_map_key(key, name));
         text_map(live.and_then(|live| live.metadata().data()))
     };
     // Kubernetes does not expand references in a value from a ConfigMap.
@@ -82,13 +81,12 @@ pub(super) fn resolve(
                 item.and_then(|item| item["path"].as_str())
             };
             let path = mount.path().unwrap_or_default().trim_end_matches('/');
-            match (file, mount.sub_path()) {
-                (Some(file), None) => drop(files.insert(format!("{path}/{file}"), text)),
-                (Some(file), Some(only)) if file == only => {
-                    drop(files.insert(path.to_owned(), text))
-                }
-                _ => {}
-            }
+            let path = match (file, mount.sub_path()) {
+                (Some(file), None) => format!("{path}/{file}"),
+                (Some(file), Some(only)) if file == only => path.to_owned(),
+                _ => continue,
+            };
+            files.insert(path, text);
         }
     }
     let words = container
