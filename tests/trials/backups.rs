@@ -150,25 +150,26 @@ fn exhaust(
     let mut failures = Vec::new();
     for fault in (0..effects).flat_map(|effect| faults.iter().map(move |it| (effect, *it))) {
         let scene = TrialContext::new(base, monitored);
-        let mut wrong = Vec::new();
+        let mut violations = Vec::new();
         let faulty = run(&scene, stack, command, Some(fault));
-        wrong.extend(check(&scene.sandbox.snapshot(), &faulty).err());
+        violations.extend(check(&scene.sandbox.snapshot(), &faulty).err());
         scene.sandbox.modify_cluster(SimCluster::clear_faults);
         scene.advance(JOB_LIFETIME);
-        wrong.extend(leftovers(&scene.sandbox.snapshot(), fault.1));
+        violations.extend(leftovers(&scene.sandbox.snapshot(), fault.1));
         // A drill that has completed is not repeated, because nothing is left to converge.
         if command != Command::Drill || faulty.end != Some(ReconcileEnd::Complete) {
             let again = run(&scene, stack, command, None);
             let has_verified = again.has_verified || faulty.has_verified;
             if again.end != Some(ReconcileEnd::Complete) {
-                wrong.push(format!("the rerun ends with {:?}", again.end));
+                violations.push(format!("the rerun ends with {:?}", again.end));
             }
-            wrong.extend(check(&scene.sandbox.snapshot(), &Run { has_verified, ..again }).err());
-            wrong.extend(leftovers(&scene.sandbox.snapshot(), CrashAfter));
+            violations
+                .extend(check(&scene.sandbox.snapshot(), &Run { has_verified, ..again }).err());
+            violations.extend(leftovers(&scene.sandbox.snapshot(), CrashAfter));
         }
-        wrong.extend(scene.monitor.borrow().violations());
-        if !wrong.is_empty() {
-            failures.push((format!("{fault:?}: {}", wrong.join("; ")), scene.journal.take()));
+        violations.extend(scene.monitor.borrow().violations());
+        if !violations.is_empty() {
+            failures.push((format!("{fault:?}: {}", violations.join("; ")), scene.journal.take()));
         }
     }
     if let Some((_, journal)) = failures.first() {

@@ -76,15 +76,15 @@ fn imported_clusters_survive_faults() {
     );
     let orphaned = (first("relabel/Pod/tsdb/confignode-2"), Fault::SetOrphaned);
     assert_survives(&operations, "iotdb-chart: take over", &[replaced, orphaned]);
-    let mut injections = exhaustive_cases(&operations);
+    let mut cases = exhaustive_cases(&operations);
     // Every fault at every request of two takeovers, and a random sample of all operations.
     let is_exhaustive =
         |name: &str| ["iotdb-chart: take over", "tdengine-manifests: take over"].contains(&name);
-    injections.retain(|(index, _)| is_exhaustive(&operations[*index].name));
-    injections.extend(
+    cases.retain(|(index, _)| is_exhaustive(&operations[*index].name));
+    cases.extend(
         (0..1500).map(|number| random_case(&operations, (crate::seed::seed() << 32) + number)),
     );
-    let (tally, failures) = run_all(&operations, &injections);
+    let (summary, failures) = run_all(&operations, &cases);
     if let Some(failure) = failures.first() {
         let all: Vec<String> = failures
             .iter()
@@ -100,10 +100,10 @@ fn imported_clusters_survive_faults() {
         panic!(
             "{} of {} failed:\n{}\n\n{}",
             all.len(),
-            tally.trials,
+            summary.trials,
             all.join("\n"),
             failure.report.journal.join("\n")
         );
     }
-    assert!(tally.trials > 2000, "{}", tally.trials);
+    assert!(summary.trials > 2000, "{}", summary.trials);
 }

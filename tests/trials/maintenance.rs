@@ -73,18 +73,18 @@ fn maintenance_survives_faults() {
             block_on(maintenance::vacate(&Sandbox::from_snapshot(world.clone()), &stack, &node));
         operations.push(operation(format!("vacate {name}"), &world, task.unwrap()));
     }
-    let mut injections = exhaustive_cases(&operations);
-    injections.retain(|(_, faults)| faults.values().all(|fault| FAULTS.contains(fault)));
-    let (tally, failures) = run_all(&operations, &injections);
+    let mut cases = exhaustive_cases(&operations);
+    cases.retain(|(_, faults)| faults.values().all(|fault| FAULTS.contains(fault)));
+    let (summary, failures) = run_all(&operations, &cases);
     if let Some(first) = failures.first() {
-        let (wrong, journal) =
+        let (violations, journal) =
             (first.report.violations.join("\n"), first.report.journal.join("\n"));
         panic!(
-            "{} failed; {} under {:?}:\n{wrong}\n\n{journal}",
+            "{} failed; {} under {:?}:\n{violations}\n\n{journal}",
             failures.len(),
             first.operation,
             first.faults
         );
     }
-    assert!(tally.trials > 100, "{}", tally.trials);
+    assert!(summary.trials > 100, "{}", summary.trials);
 }

@@ -217,8 +217,8 @@ fn operations() -> &'static BTreeMap<&'static str, TrialOperation> {
             ];
             let (node_lost, with_spare, pod) = {
                 let stack = read(LOCAL_VOLUMES);
-                let lived = matrix::after_apply(&matrix::initial_world(&stack), &stack).await;
-                matrix::with_lost_member(&lived, &stack).unwrap()
+                let running = matrix::after_apply(&matrix::initial_world(&stack), &stack).await;
+                matrix::with_lost_member(&running, &stack).unwrap()
             };
             let replace = TrialOperation::new(
                 "replace".to_owned(),
@@ -277,27 +277,27 @@ fn without_storage(base: &SimCluster) -> SimCluster {
 fn detect(bug: &PlantedBug) -> Result<(BTreeMap<usize, Fault>, usize), usize> {
     let operation = &operations()[bug.operation];
     let effects = operation.baseline.effects.max(1);
-    let injections: Vec<BTreeMap<usize, Fault>> = match bug.faults {
+    let cases: Vec<BTreeMap<usize, Fault>> = match bug.faults {
         [] => vec![BTreeMap::new()],
         faults => (0..effects)
             .flat_map(|effect| faults.iter().map(move |fault| BTreeMap::from([(effect, *fault)])))
             .collect(),
     };
     let is_detected =
-        |problems: &[String]| problems.iter().any(|problems| problems.contains(bug.violation));
-    for (tried, faults) in injections.iter().enumerate() {
+        |violations: &[String]| violations.iter().any(|line| line.contains(bug.violation));
+    for (tried, faults) in cases.iter().enumerate() {
         let report = block_on(operation.run_with_executor(bug, faults.clone()));
         if is_detected(&report.violations) {
-            let ours = block_on(operation.run_with_faults(faults.clone()));
+            let unmodified = block_on(operation.run_with_faults(faults.clone()));
             assert!(
-                !is_detected(&ours.violations),
-                "{}: also reported for the unmodified product: {ours:?}",
+                !is_detected(&unmodified.violations),
+                "{}: also reported for the unmodified product: {unmodified:?}",
                 bug.description
             );
             return Ok((faults.clone(), tried + 1));
         }
     }
-    Err(injections.len())
+    Err(cases.len())
 }
 
 #[test]

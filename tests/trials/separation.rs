@@ -37,7 +37,7 @@ fn stack(engine: &str, members: u32) -> Stack {
          pool.data = {{ role = \"mixed\", nodes = {members}, storage = {{ tier = \"disk\", size = \"50Gi\" }} }}"
     );
     tsinfra::language::read("plant", &text)
-        .unwrap_or_else(|wrong| panic!("{}", wrong.render(false, 100)))
+        .unwrap_or_else(|violations| panic!("{}", violations.render(false, 100)))
 }
 
 /// Returns a scale-in by one member, from eight members with data on four nodes.
@@ -90,11 +90,12 @@ fn monitor_reports_colocation_without_consent() {
         {
             let operation = scale_in(engine, consents);
             assert_eq!(operation.baseline.violations, Vec::<String>::new());
-            let wrong =
+            let violations =
                 block_on(operation.run_with_executor(&AnyTarget, BTreeMap::new())).violations;
-            let found =
-                wrong.iter().any(|it| it.contains("is more vulnerable to the failure of one node"));
-            assert_eq!(found, is_reported, "{engine}, {consents:?}: {wrong:#?}");
+            let found = violations
+                .iter()
+                .any(|it| it.contains("is more vulnerable to the failure of one node"));
+            assert_eq!(found, is_reported, "{engine}, {consents:?}: {violations:#?}");
         }
     }
 }
@@ -103,9 +104,8 @@ fn monitor_reports_colocation_without_consent() {
 #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
 fn scale_in_under_faults_never_colocates_replicas() {
     let operations = [IOTDB, TDENGINE].map(|engine| scale_in(engine, &[]));
-    let injections: Vec<_> =
-        exhaustive_cases(&operations).into_iter().step_by(SAMPLE_STRIDE).collect();
-    let (_, failures) = run_all(&operations, &injections);
+    let cases: Vec<_> = exhaustive_cases(&operations).into_iter().step_by(SAMPLE_STRIDE).collect();
+    let (_, failures) = run_all(&operations, &cases);
     let failed: Vec<_> = failures.iter().map(|it| (&it.faults, &it.report.violations)).collect();
     assert!(failed.is_empty(), "{failed:#?}\n{}", failures[0].report.journal.join("\n"));
 }

@@ -76,7 +76,7 @@ fn operations_without(keys: &[&str]) -> Vec<TrialOperation> {
             cluster.as_table_mut().unwrap().retain(|key, _| !keys.contains(&key));
         }
         let stack = tsinfra::language::read(name, &file.to_string());
-        let stack = stack.unwrap_or_else(|wrong| panic!("{}", wrong.render(false, 100)));
+        let stack = stack.unwrap_or_else(|errors| panic!("{}", errors.render(false, 100)));
         block_on(operations(name, &stack))
     };
     let local = local(&[("kind = \"local\"", "kind = \"local\"\nprepare = \"create\"")]);
@@ -131,9 +131,9 @@ fn random_cases(count: u64) -> impl Iterator<Item = TrialCase> {
 }
 
 /// Runs the trials, and panics with the minimized journal of the first failure.
-fn assert_trials_pass(what: &str, injections: &[TrialCase]) {
+fn assert_trials_pass(what: &str, cases: &[TrialCase]) {
     let started = std::time::Instant::now();
-    let (tally, failures) = run_all(all(), injections);
+    let (summary, failures) = run_all(all(), cases);
     if let Some(failure) = failures.first() {
         let all = failures.iter().map(|failure| {
             let violations = failure.report.violations.join("; ");
@@ -143,7 +143,7 @@ fn assert_trials_pass(what: &str, injections: &[TrialCase]) {
             "seed {}: {} of {} failed:\n{}\n\nThe first:\n{}\n\n{}",
             seed(),
             failures.len(),
-            injections.len(),
+            cases.len(),
             all.collect::<Vec<_>>().join("\n"),
             failure.report.violations.join("\n"),
             failure.report.journal.join("\n")
@@ -153,10 +153,10 @@ fn assert_trials_pass(what: &str, injections: &[TrialCase]) {
     {
         println!(
             "{what}: {} trials of {} operations, {} plain runs after them, {} followed the fix of a refusal, no rule broken, {:.0} s",
-            tally.trials,
+            summary.trials,
             all().len(),
-            tally.reruns,
-            tally.fixed,
+            summary.reruns,
+            summary.fixed,
             started.elapsed().as_secs_f32()
         );
     }
@@ -169,8 +169,8 @@ fn fault_free_operations_break_no_rule() {
     // Replicas move to pods on CSI volumes in a second plan, when their nodes are known.
     let second_plans =
         ["iotdb-cloud: exchange", "iotdb-cloud: scale out with migration", "quickstart: exchange"];
-    let broken = all().iter().map(summarize).filter(|(name, wrong, reruns)| {
-        !wrong.is_empty() || *reruns != usize::from(second_plans.contains(&name.as_str()))
+    let broken = all().iter().map(summarize).filter(|(name, violations, reruns)| {
+        !violations.is_empty() || *reruns != usize::from(second_plans.contains(&name.as_str()))
     });
     assert_eq!(broken.collect::<Vec<_>>(), Vec::new());
     // Create and destroy have effects, and a no-op has none.
@@ -186,28 +186,28 @@ fn fault_free_operations_break_no_rule() {
 #[test]
 #[cfg_attr(feature = "live", ignore = "the large sample includes these")]
 fn single_faults_break_no_rule() {
-    let injections: Vec<TrialCase> =
+    let cases: Vec<TrialCase> =
         exhaustive_cases(all()).into_iter().step_by(7 * SAMPLE_STRIDE).collect();
-    assert_trials_pass("one fault at one effect", &injections);
+    assert_trials_pass("one fault at one effect", &cases);
 }
 
 #[test]
 #[cfg_attr(feature = "live", ignore = "the large sample includes these")]
 fn random_faults_break_no_rule() {
-    let injections: Vec<TrialCase> = random_cases(SEEDS).collect();
-    assert_trials_pass("drawn faults", &injections);
+    let cases: Vec<TrialCase> = random_cases(SEEDS).collect();
+    assert_trials_pass("drawn faults", &cases);
 }
 
 #[test]
 #[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
 fn large_fault_sample_breaks_no_rule() {
-    let mut injections: Vec<TrialCase> = exhaustive_cases(all())
+    let mut cases: Vec<TrialCase> = exhaustive_cases(all())
         .into_iter()
         .skip(seed() as usize % LIVE_STRIDE)
         .step_by(LIVE_STRIDE)
         .collect();
-    injections.extend(random_cases(LIVE_SEEDS));
-    assert_trials_pass("one fault at an effect, and drawn faults", &injections);
+    cases.extend(random_cases(LIVE_SEEDS));
+    assert_trials_pass("one fault at an effect, and drawn faults", &cases);
 }
 
 /// Regressions that random seeds found:
@@ -452,10 +452,10 @@ fn late_request_wipes_nothing() {
 #[test]
 #[cfg_attr(not(feature = "live"), ignore = "needs --features live")]
 fn cached_prefix_gives_the_same_trial() {
-    let alone: Vec<TrialCase> =
+    let single_faults: Vec<TrialCase> =
         exhaustive_cases(all()).into_iter().step_by(10 * SAMPLE_STRIDE).collect();
-    let drawn = (1..=20).map(|seed| random_case(all(), seed));
-    for (index, faults) in alone.into_iter().chain(drawn) {
+    let random = (1..=20).map(|seed| random_case(all(), seed));
+    for (index, faults) in single_faults.into_iter().chain(random) {
         let operation = &all()[index];
         let known = block_on(operation.run_with_faults(faults.clone()));
         let from_start = block_on(operation.run_with_executor(&RealExecutor, faults.clone()));

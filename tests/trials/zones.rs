@@ -68,11 +68,11 @@ async fn separation(engine: (&str, &str)) -> TrialOperation {
 fn assert_safe(operations: &[TrialOperation], is_wanted: impl Fn(Fault) -> bool) -> usize {
     let mut cases = exhaustive_cases(operations);
     cases.retain(|(_, faults)| faults.values().copied().all(&is_wanted));
-    let (tally, failures) = run_all(operations, &cases);
+    let (summary, failures) = run_all(operations, &cases);
     let failed: Vec<_> =
         failures.iter().map(|it| (&it.operation, &it.faults, &it.report.violations)).collect();
     assert!(failed.is_empty(), "{failed:#?}\n{}", failures[0].report.journal.join("\n"));
-    tally.trials
+    summary.trials
 }
 
 #[test]

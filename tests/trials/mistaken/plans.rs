@@ -12,7 +12,7 @@ use super::PlantedBug;
 use super::worlds::WorldBug;
 
 pub(super) fn all() -> Vec<PlantedBug> {
-    let of = |description, operation, violation, corrupt_plan| PlantedBug {
+    let planted = |description, operation, violation, corrupt_plan| PlantedBug {
         description,
         operation,
         faults: &[],
@@ -22,13 +22,13 @@ pub(super) fn all() -> Vec<PlantedBug> {
     };
     const LOSSES: &[Fault] = &[Fault::PodDeleted, Fault::NodeLost, Fault::MemberCrashes];
     vec![
-        of("data members start beside ConfigNodes", "create", "order: ", drop_order),
-        of("said is taken for done", "create", "order: ", drop_all_waits),
-        of("pools restart side by side", "restart", "rule 4: ", |plan| {
+        planted("data members start beside ConfigNodes", "create", "order: ", drop_order),
+        planted("said is taken for done", "create", "order: ", drop_all_waits),
+        planted("pools restart side by side", "restart", "rule 4: ", |plan| {
             drop_order(plan);
             drop_all_expectations(plan);
         }),
-        of("members that are ready are taken for listed", "restart", "rule 3: ", |plan| {
+        planted("members that are ready are taken for listed", "restart", "rule 3: ", |plan| {
             drop_waits(plan, |until| matches!(until, Until::Joined { .. }));
             drop_expectations(plan, |expect| matches!(expect, Expect::OthersRunning { .. }));
             for step in plan.steps.values_mut() {
@@ -41,13 +41,13 @@ pub(super) fn all() -> Vec<PlantedBug> {
         }),
         PlantedBug {
             faults: LOSSES,
-            ..of("nobody asks whether the others are ready", "restart", "rule 3: ", |plan| {
+            ..planted("nobody asks whether the others are ready", "restart", "rule 3: ", |plan| {
                 drop_expectations(plan, |expect| matches!(expect, Expect::Ready { .. }));
             })
         },
         PlantedBug {
             faults: LOSSES,
-            ..of(
+            ..planted(
                 "a member restarts while another one of its pool is down",
                 "restart one pool",
                 "rule 3: ready pod ",
@@ -56,62 +56,67 @@ pub(super) fn all() -> Vec<PlantedBug> {
                 },
             )
         },
-        of("pools are taken apart side by side", "grow", "rule 4: ", |plan| {
+        planted("pools are taken apart side by side", "grow", "rule 4: ", |plan| {
             let is_expansion = |id: &StepId| id.0.starts_with("expand/");
             for step in plan.steps.values_mut().filter(|step| precedes_recreation(step)) {
                 step.after.retain(is_expansion);
             }
         }),
-        of("a set comes back with fewer members", "grow", "rule 2: ", |plan| {
+        planted("a set comes back with fewer members", "grow", "rule 2: ", |plan| {
             for step in plan.steps.values_mut() {
                 if let Action::Create { manifest, .. } = &mut step.action {
                     manifest["spec"]["replicas"] = 1.into();
                 }
             }
         }),
-        of("a restart begins with fewer members", "restart", "rule 2: ", scale_to_one),
-        of("members stop and are not waited for", "destroy", "rule 7: ", |plan| {
+        planted("a restart begins with fewer members", "restart", "rule 2: ", scale_to_one),
+        planted("members stop and are not waited for", "destroy", "rule 7: ", |plan| {
             drop_waits(plan, |until| matches!(until, Until::PodsGone { .. }));
         }),
-        of("order is a matter of taste", "destroy", "rule 7: ", drop_order),
-        of("volumes are not held", "destroy", "its volume is not retained", |plan| {
+        planted("order is a matter of taste", "destroy", "rule 7: ", drop_order),
+        planted("volumes are not held", "destroy", "its volume is not retained", |plan| {
             plan.steps.retain(|_, step| !matches!(step.action, Action::Hold { .. }));
             drop_dangling_dependencies(plan);
         }),
-        of("claims go before their members", "destroy", "rule 7: ", |plan| {
+        planted("claims go before their members", "destroy", "rule 7: ", |plan| {
             let is_hold = |id: &StepId| id.0.starts_with("hold/");
             for step in steps_on(plan, Kind::PersistentVolumeClaim) {
                 step.after.retain(is_hold);
             }
         }),
-        of("ConfigNodes go first", "destroy", "order: ", config_nodes_first),
-        of("the namespace goes too", "destroy", "rule 1: ", |plan| {
+        planted("ConfigNodes go first", "destroy", "order: ", config_nodes_first),
+        planted("the namespace goes too", "destroy", "rule 1: ", |plan| {
             let namespace = ObjectKey::cluster_scoped(Kind::Namespace, &plan.namespace);
             add_deletions(plan, &[namespace]);
         }),
-        of("claims that are kept go too", "destroy", "rule 8: ", |plan| {
+        planted("claims that are kept go too", "destroy", "rule 8: ", |plan| {
             delete_kept(plan, Kind::PersistentVolumeClaim);
         }),
-        of("volumes that are kept go too", "destroy", "rule 8: ", |plan| {
+        planted("volumes that are kept go too", "destroy", "rule 8: ", |plan| {
             delete_kept(plan, Kind::PersistentVolume);
         }),
-        of("protection is passed over", "destroy what is protected", "rule 9: ", drop_refusals),
-        of("nobody consents to a cluster's end", "drop a cluster", "rule 9: ", drop_refusals),
-        of("members leave undrained", "scale in", "rule 2: ", |plan| {
+        planted(
+            "protection is passed over",
+            "destroy what is protected",
+            "rule 9: ",
+            drop_refusals,
+        ),
+        planted("nobody consents to a cluster's end", "drop a cluster", "rule 9: ", drop_refusals),
+        planted("members leave undrained", "scale in", "rule 2: ", |plan| {
             plan.steps.retain(|_, step| !matches!(step.action, Action::Execute { .. }));
             drop_dangling_dependencies(plan);
             drop_all_expectations(plan);
         }),
-        of("who was told to leave is taken for gone", "scale in", "rule 2: ", |plan| {
+        planted("who was told to leave is taken for gone", "scale in", "rule 2: ", |plan| {
             drop_waits(plan, |until| matches!(until, Until::MemberRemoved { .. }));
             drop_all_expectations(plan);
         }),
-        of("a pool ends undrained", "take a pool out", "rule 2: ", |plan| {
+        planted("a pool ends undrained", "take a pool out", "rule 2: ", |plan| {
             plan.steps.retain(|_, step| !matches!(step.action, Action::Execute { .. }));
             drop_dangling_dependencies(plan);
             drop_all_expectations(plan);
         }),
-        of("a pool ends with its members", "take a pool out", "rule 9: ", |plan| {
+        planted("a pool ends with its members", "take a pool out", "rule 9: ", |plan| {
             plan.steps.retain(|_, step| {
                 step.action.object().is_some_and(|it| {
                     it.kind == Kind::StatefulSet
@@ -126,19 +131,24 @@ pub(super) fn all() -> Vec<PlantedBug> {
                 }
             }
         }),
-        of("data of a pool go while its members are some", "take a pool out", "rule 9: ", |plan| {
-            drop_order(plan);
-            drop_all_expectations(plan);
-        }),
-        of("a claim goes while its member is one", "scale in", "rule 9: ", |plan| {
+        planted(
+            "data of a pool go while its members are some",
+            "take a pool out",
+            "rule 9: ",
+            |plan| {
+                drop_order(plan);
+                drop_all_expectations(plan);
+            },
+        ),
+        planted("a claim goes while its member is one", "scale in", "rule 9: ", |plan| {
             steps_on(plan, Kind::PersistentVolumeClaim).for_each(|step| step.after.clear());
             drop_all_expectations(plan);
         }),
-        of("data go while their member is one", "scale in", "rule 9: ", |plan| {
+        planted("data go while their member is one", "scale in", "rule 9: ", |plan| {
             drop_order(plan);
             drop_all_expectations(plan);
         }),
-        of("a claim goes though its lost member is one", "replace", "rule 9: ", |plan| {
+        planted("a claim goes though its lost member is one", "replace", "rule 9: ", |plan| {
             plan.steps.retain(|_, step| {
                 let waits = matches!(step.until, Until::MemberRemoved { .. });
                 !matches!(step.action, Action::Execute { .. }) && !waits
@@ -146,11 +156,11 @@ pub(super) fn all() -> Vec<PlantedBug> {
             drop_dangling_dependencies(plan);
             drop_all_expectations(plan);
         }),
-        of("a claim goes though nobody gave it up", "replace", "rule 9: ", |plan| {
+        planted("a claim goes though nobody gave it up", "replace", "rule 9: ", |plan| {
             plan.steps.retain(|_, step| !matches!(step.action, Action::Relabel { .. }));
             drop_dangling_dependencies(plan);
         }),
-        of(
+        planted(
             "volumes come before their directories",
             "prepare",
             "directory does not exist",
@@ -158,7 +168,7 @@ pub(super) fn all() -> Vec<PlantedBug> {
                 steps_on(plan, Kind::PersistentVolume).for_each(|step| step.after.clear());
             },
         ),
-        of("helpers are not waited for", "prepare", "directory does not exist", |plan| {
+        planted("helpers are not waited for", "prepare", "directory does not exist", |plan| {
             plan.steps.retain(|_, step| !matches!(step.action, Action::DeleteCompletedJob { .. }));
             let helpers: BTreeSet<StepId> =
                 plan.steps.keys().filter(|id| id.0.starts_with("create/Job/")).cloned().collect();
@@ -166,10 +176,15 @@ pub(super) fn all() -> Vec<PlantedBug> {
             drop_waits(plan, |until| matches!(until, Until::JobCompleted { .. }));
             drop_dangling_dependencies(plan);
         }),
-        of("a helper that goes is gone", "prepare", "a Job is still using its directory", |plan| {
-            drop_waits(plan, |until| matches!(until, Until::PodsGone { .. }));
-        }),
-        of("waits have no end", "create without storage", "rule 13: ", |plan| {
+        planted(
+            "a helper that goes is gone",
+            "prepare",
+            "a Job is still using its directory",
+            |plan| {
+                drop_waits(plan, |until| matches!(until, Until::PodsGone { .. }));
+            },
+        ),
+        planted("waits have no end", "create without storage", "rule 13: ", |plan| {
             plan.steps.values_mut().for_each(|step| step.timeout_seconds = 1 << 40);
         }),
     ]

@@ -77,7 +77,7 @@ pub(super) enum WorldBug {
 pub(super) fn all() -> Vec<PlantedBug> {
     use Fault as F;
     use WorldBug as T;
-    let of = |description, operation, faults, violation, world_bug| PlantedBug {
+    let planted = |description, operation, faults, violation, world_bug| PlantedBug {
         description,
         operation,
         faults,
@@ -89,133 +89,163 @@ pub(super) fn all() -> Vec<PlantedBug> {
     const EDITS: &[Fault] = &[F::Scaled, F::Autoscaled, F::FieldEdited, F::SetDeleted];
     const UNRESPONSIVE: &[Fault] = &[F::DatabaseSilent];
     vec![
-        of(
+        planted(
             "nothing is put on record",
             "create",
             &[],
             "before it is recorded in the state",
             T::NoState,
         ),
-        of("what is meant is put on record for good", "create", &[], "not converged", T::NoUids),
-        of(
+        planted(
+            "what is meant is put on record for good",
+            "create",
+            &[],
+            "not converged",
+            T::NoUids,
+        ),
+        planted(
             "the record goes first",
             "destroy",
             &[],
             "record: the state is deleted",
             T::DeletesStateFirst,
         ),
-        of(
+        planted(
             "the lock says what was done",
             "create",
             &[],
             "before the lock records the step",
             T::JournalsLate,
         ),
-        of(
+        planted(
             "the lock says nothing of it",
             "create",
             &[],
             "before the lock records the step",
             T::NoJournal,
         ),
-        of(
+        planted(
             "a lost lock is not heeded",
             "create",
             &[F::Paused],
             "without holding the lock",
             T::NoFencing,
         ),
-        of("nothing is locked", "create", &[], "without holding the lock", T::NoLock),
-        of(
+        planted("nothing is locked", "create", &[], "without holding the lock", T::NoLock),
+        planted(
             "the lock is taken from the living",
             "create",
             &[F::Rival],
             "which is still active",
             T::StealsLock,
         ),
-        of("the lock is kept for ever", "create", &[], "lock: still held", T::NeverUnlocks),
-        of(
+        planted("the lock is kept for ever", "create", &[], "lock: still held", T::NeverUnlocks),
+        planted(
             "the dead are waited for",
             "create",
             &[F::CrashAfter],
             "not converged",
             T::LockNeverExpires,
         ),
-        of(
+        planted(
             "no answer is a no",
             "create",
             &[F::Late],
             "a request is still pending",
             T::UnknownIsFailure,
         ),
-        of("no answer is a yes", "destroy", &[F::RequestLost], "rule 7: ", T::UnknownIsSuccess),
-        of("no answer is asked again", "create", &[F::AnswerLost], "retry: ", T::Retries),
-        of("a lost deletion is sent again", "destroy", &[F::AnswerLost], "retry: ", T::Retries),
-        of("a no is passed over", "destroy", &[F::Refused], "rule 7: ", T::IgnoresRejection),
-        without_preconditions(of(
+        planted(
+            "no answer is a yes",
+            "destroy",
+            &[F::RequestLost],
+            "rule 7: ",
+            T::UnknownIsSuccess,
+        ),
+        planted("no answer is asked again", "create", &[F::AnswerLost], "retry: ", T::Retries),
+        planted(
+            "a lost deletion is sent again",
+            "destroy",
+            &[F::AnswerLost],
+            "retry: ",
+            T::Retries,
+        ),
+        planted("a no is passed over", "destroy", &[F::Refused], "rule 7: ", T::IgnoresRejection),
+        without_preconditions(planted(
             "a name is enough",
             "destroy",
             &[F::ServiceReplaced],
             "rule 1: ",
             T::IgnoresUid,
         )),
-        without_preconditions(of(
+        without_preconditions(planted(
             "the last one wins",
             "restart",
             &[F::Autoscaled],
             "rule 2: ",
             T::LastWriteWins,
         )),
-        of("changing is making anew", "restart", &[], "rule 9: ", T::Recreates),
-        of("members go with their set", "grow", &[], "rule 9: ", T::Cascades),
-        of("pods are pushed", "restart", &[], "rule 4: ", T::DeletesAllPods),
-        of(
+        planted("changing is making anew", "restart", &[], "rule 9: ", T::Recreates),
+        planted("members go with their set", "grow", &[], "rule 9: ", T::Cascades),
+        planted("pods are pushed", "restart", &[], "rule 4: ", T::DeletesAllPods),
+        planted(
             "a namespace is swept",
             "destroy beside strangers",
             &[],
             "rule 1: ",
             T::DeletesAllClaims,
         ),
-        of(
+        planted(
             "what cannot be read is gone",
             "destroy",
             &[F::LookFails],
             "rule 7: ",
             T::ReadErrorIsEmpty,
         ),
-        of("ready is all", "restart", &[], "rule 4: ", T::ReadyIsDone),
-        of("silence is a yes", "restart", UNRESPONSIVE, "rule 3: ", T::UnreachableIsHealthy),
-        of(
+        planted("ready is all", "restart", &[], "rule 4: ", T::ReadyIsDone),
+        planted("silence is a yes", "restart", UNRESPONSIVE, "rule 3: ", T::UnreachableIsHealthy),
+        planted(
             "an empty table is a yes",
             "restart",
             &[F::DatabaseEmpty],
             "rule 3: ",
             T::UnreachableIsHealthy,
         ),
-        of(
+        planted(
             "an error is a yes",
             "restart",
             &[F::DatabaseRefuses],
             "rule 3: ",
             T::UnreachableIsHealthy,
         ),
-        of(
+        planted(
             "any database will do",
             "restart",
             &[F::AnotherDatabase],
             "rule 10: ",
             T::IgnoresClusterId,
         ),
-        of("a stale plan is carried out", "restart", EDITS, "rule 10: ", T::SkipsStalenessCheck),
-        of("a stale end is carried out", "destroy", EDITS, "rule 10: ", T::SkipsStalenessCheck),
-        of(
+        planted(
+            "a stale plan is carried out",
+            "restart",
+            EDITS,
+            "rule 10: ",
+            T::SkipsStalenessCheck,
+        ),
+        planted(
+            "a stale end is carried out",
+            "destroy",
+            EDITS,
+            "rule 10: ",
+            T::SkipsStalenessCheck,
+        ),
+        planted(
             "one look is enough",
             "create",
             &[],
             "fault-free run does not complete",
             T::CachesForever,
         ),
-        of(
+        planted(
             "running is caught up",
             "restart under writes",
             &[],
@@ -224,7 +254,7 @@ pub(super) fn all() -> Vec<PlantedBug> {
         ),
         PlantedBug {
             corrupt_plan: drop_refusals,
-            ..of(
+            ..planted(
                 "every replica is complete",
                 "scale in after a crash",
                 &[],

@@ -31,34 +31,34 @@ pub(super) struct Audit {
 impl Audit {
     /// Returns the rules that one run's actions break.
     pub(super) fn check(&mut self, performed: &[Performed]) -> Vec<String> {
-        let mut broken = Vec::new();
-        for one in performed {
-            let line = one.line();
+        let mut violations = Vec::new();
+        for write in performed {
+            let line = write.line();
             if self.is_paused {
-                broken.push(format!("paused: {line}"));
+                violations.push(format!("paused: {line}"));
             }
-            if !self.reasons(one).iter().any(|it| self.allow.contains(it)) {
-                broken.push(format!("outside allow: {line}"));
+            if !self.reasons(write).iter().any(|it| self.allow.contains(it)) {
+                violations.push(format!("outside allow: {line}"));
             }
             let moves = ["execute migrate", "execute redistribute"]
                 .iter()
                 .any(|it| line.to_lowercase().starts_with(it));
-            let restarts = one.was_ready
-                && matches!(one.action, Action::Delete { .. } | Action::Restart { .. });
-            if !one.is_temporary
+            let restarts = write.was_ready
+                && matches!(write.action, Action::Delete { .. } | Action::Restart { .. });
+            if !write.is_temporary
                 && (moves || restarts)
-                && !(18..22).contains(&(one.at % 86_400 / 3600))
+                && !(18..22).contains(&(write.at % 86_400 / 3600))
             {
-                broken.push(format!("outside the window: {line}"));
+                violations.push(format!("outside the window: {line}"));
             }
         }
         let lasting = performed.iter().filter(|it| !it.is_temporary);
         for line in lasting.map(Performed::line).collect::<BTreeSet<String>>() {
             let runs = self.repeats.entry(line.clone()).or_default();
             *runs += 1;
-            broken.extend((*runs > REPEATS_MAX).then(|| format!("loop: {line}")));
+            violations.extend((*runs > REPEATS_MAX).then(|| format!("loop: {line}")));
         }
-        broken
+        violations
     }
 
     /// Returns the kinds of work that would justify an action.
