@@ -168,17 +168,8 @@ pub struct UncleanStop {
 
 impl Inventory {
     pub fn new(stack: &str, namespace: &str) -> Self {
-        Self {
-            format: INVENTORY_FORMAT,
-            stack: stack.to_owned(),
-            namespace: namespace.to_owned(),
-            items: BTreeMap::new(),
-            clusters: BTreeMap::new(),
-            names: RenameMap::default(),
-            pools: NameIndex::default(),
-            stranded_volumes: BTreeSet::new(),
-            inputs: BTreeSet::new(),
-        }
+        let (stack, namespace) = (stack.to_owned(), namespace.to_owned());
+        Self { format: INVENTORY_FORMAT, stack, namespace, ..Self::default() }
     }
 
     /// True if two states have the same objects, clusters and names. A missing state (`None`) equals a state without objects.
@@ -248,7 +239,9 @@ impl Inventory {
             },
             "data": { STATE_KEY: plain },
         });
-        for (name, cluster) in self.clusters.iter().filter(|(_, it)| !it.cluster_id.is_empty()) {
+        for (name, cluster) in
+            self.clusters.iter().filter(|(_, cluster)| !cluster.cluster_id.is_empty())
+        {
             map["data"][Self::cluster_id_key(name)] = json!(cluster.cluster_id);
         }
         let inherited =

@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 
 use super::object::LABEL_ZONE;
+use super::pod_patch::items;
 use super::views::{NodeView, ObjectView, PodView, VolumeView};
 
 /// The reason that a node does not accept a pod.
@@ -33,7 +34,8 @@ impl NodeMismatch<'_> {
 pub fn mismatch<'a>(pod: PodView<'a>, node: &'a Value) -> Option<NodeMismatch<'a>> {
     let selector = pod.node_selector().and_then(Value::as_object).into_iter().flatten();
     let mut labels = selector.map(|(name, value)| (name, value.as_str().unwrap_or_default()));
-    if let Some((name, value)) = labels.find(|(name, it)| ObjectView(node).label(name) != Some(it))
+    if let Some((name, value)) =
+        labels.find(|(name, value)| ObjectView(node).label(name) != Some(value))
     {
         return Some(NodeMismatch::Label { name, value });
     }
@@ -52,7 +54,8 @@ pub fn mismatch<'a>(pod: PodView<'a>, node: &'a Value) -> Option<NodeMismatch<'a
     if NodeView(node).is_cordoned() && !tolerates(pod, &cordon()) {
         return Some(NodeMismatch::Cordoned);
     }
-    let is_ready = ObjectView(node).condition("Ready").is_some_and(|it| it["status"] == "True");
+    let is_ready =
+        ObjectView(node).condition("Ready").is_some_and(|ready| ready["status"] == "True");
     (!is_ready || taints().next().is_some()).then_some(NodeMismatch::Unhealthy)
 }
 
@@ -60,7 +63,7 @@ pub fn mismatch<'a>(pod: PodView<'a>, node: &'a Value) -> Option<NodeMismatch<'a
 pub fn reaches(node: &Value, volume: &Value) -> bool {
     let zones = ObjectView(volume).label(LABEL_ZONE).zip(ObjectView(node).label(LABEL_ZONE));
     matches_terms(VolumeView(volume).node_terms(), node)
-        && zones.is_none_or(|(all, zone)| all.split("__").any(|it| it == zone))
+        && zones.is_none_or(|(all, zone)| all.split("__").any(|listed| listed == zone))
 }
 
 /// True if only some nodes may be able to mount the PersistentVolume.
@@ -71,9 +74,12 @@ pub fn is_restricted(volume: &Value) -> bool {
 /// Returns the only zone that a volume's node affinity names. CSI drivers use their own labels, such as
 /// `topology.ebs.csi.aws.com/zone`.
 pub fn zone_of_volume(volume: &Value) -> Option<&str> {
-    let terms = VolumeView(volume).node_terms().flat_map(|term| list(term, "matchExpressions"));
-    let named = terms.filter(|it| text(it, "key").ends_with("/zone") && it["operator"] == "In");
-    let mut zones = named.flat_map(|it| list(it, "values")).filter_map(Value::as_str);
+    let terms = VolumeView(volume).node_terms().flat_map(|term| items(term, "matchExpressions"));
+    let named = terms.filter(|requirement| {
+        text(requirement, "key").ends_with("/zone") && requirement["operator"] == "In"
+    });
+    let mut zones =
+        named.flat_map(|requirement| items(requirement, "values")).filter_map(Value::as_str);
     let first = zones.next()?;
     zones.all(|zone| zone == first).then_some(first)
 }
@@ -86,17 +92,19 @@ pub fn matches_terms<'a>(
     let node = ObjectView(node);
     terms.len() == 0
         || terms.any(|term| {
-            let (labels, fields) = (list(term, "matchExpressions"), list(term, "matchFields"));
+            let (labels, fields) = (items(term, "matchExpressions"), items(term, "matchFields"));
             // An empty term matches no node.
             labels.len() + fields.len() > 0
-                && labels.iter().all(|it| meets(it, node.label(text(it, "key"))))
-                && fields.iter().all(|it| meets(it, node.name()))
+                && labels
+                    .iter()
+                    .all(|requirement| meets(requirement, node.label(text(requirement, "key"))))
+                && fields.iter().all(|requirement| meets(requirement, node.name()))
         })
 }
 
 fn meets(requirement: &Value, value: Option<&str>) -> bool {
-    let values = list(requirement, "values");
-    let is_listed = value.is_some_and(|value| values.iter().any(|it| it == value));
+    let values = items(requirement, "values");
+    let is_listed = value.is_some_and(|value| values.iter().any(|listed| listed == value));
     let number = |text: Option<&str>| text?.parse::<i64>().ok();
     let numbers = || number(value).zip(number(values.first().and_then(Value::as_str)));
     match text(requirement, "operator") {
@@ -122,8 +130,4 @@ fn tolerates(pod: PodView<'_>, taint: &Value) -> bool {
 
 fn text<'a>(value: &'a Value, field: &str) -> &'a str {
     value[field].as_str().unwrap_or_default()
-}
-
-fn list<'a>(value: &'a Value, field: &str) -> &'a [Value] {
-    value[field].as_array().map_or(&[], Vec::as_slice)
 }

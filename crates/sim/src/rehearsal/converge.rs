@@ -5,25 +5,34 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use tsinfra_execution::apply::{ApplyOutcome, StepOutcome};
+use tsinfra_execution::apply::StepOutcome;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::{Plan, Refusal};
 use tsinfra_model::stack::Stack;
-use tsinfra_planning::survey::{
-    PlanRequest, {self},
-};
+use tsinfra_planning::survey;
+use tsinfra_planning::survey::PlanRequest;
 
 use super::actor::{
-    ActorResult, DELIVERY_PAUSE, Executor, Trial, execute_plan, may_delete, plan_and_apply,
+    ActorResult, ActorRun, DELIVERY_PAUSE, Executor, Trial, execute_plan, may_delete,
+    plan_and_apply,
 };
 use super::faults::fault::Fault;
 use super::faults::faulty::FaultyWorld;
 use super::fix::Fix;
 use super::trial_context::TrialContext;
-use super::trial_report::RERUNS_MAX;
+
+/// The most reruns that a trial may need to converge.
+const RERUNS_MAX: usize = 3;
 
 const MAX_FIXES: usize = 8;
+
+/// The trial in which a user follows fixes, and the executor for the commands that they run.
+struct SimulatedUser<'a, E> {
+    scene: &'a TrialContext,
+    trial: &'a Trial<'a>,
+    executor: &'a E,
+}
 
 /// Plans and applies until the plan is empty. Returns the number of runs that had work, excluding refused runs.
 pub(super) async fn converge(
@@ -37,16 +46,14 @@ pub(super) async fn converge(
         let name = format!("carla-{}", reruns + scene.fixes.get());
         let trial = &Trial { stack: &stack, ..trial.clone() };
         let world = FaultyWorld::new(scene, &name, may_delete(trial, &consents), BTreeMap::new());
-        let end =
-            world.run_until_killed(plan_and_apply(&world, trial, &name, &consents, executor)).await;
-        if matches!(&end, Some(Ok((plan, None))) if plan.refusals.is_empty()) {
+        let end = world.run_until_killed(plan_and_apply(&world, trial, &consents, executor)).await;
+        if matches!(&end, Some(Ok(ActorRun { plan, outcome: None })) if plan.refusals.is_empty()) {
             return reruns;
         }
         last = describe_end(end.as_ref());
-        let fix =
-            end.and_then(Result::ok).and_then(|(plan, end)| find_fix(scene, trial, &plan, end));
+        let fix = end.and_then(Result::ok).and_then(|run| find_fix(scene, trial, &run));
         reruns += usize::from(fix.is_none() || scene.fixes.get() >= MAX_FIXES);
-        match follow_fixes(scene, trial, fix, &mut consents, executor).await {
+        match follow_fixes(&SimulatedUser { scene, trial, executor }, fix, &mut consents).await {
             ControlFlow::Continue(edited) => stack = edited.map_or(stack, Cow::Owned),
             ControlFlow::Break(()) => return reruns,
         }
@@ -59,11 +66,10 @@ pub(super) async fn converge(
 /// Why a run did not converge. `end` is `None` if the run was killed.
 fn describe_end(end: Option<&ActorResult>) -> String {
     match end {
-        Some(Ok((plan, None))) => describe_refusals(plan),
-        Some(Ok((plan, Some(outcome)))) if outcome.is_complete(plan) => {
-            "every run finds more changes to apply".to_owned()
+        Some(Ok(ActorRun { plan, outcome: None })) => describe_refusals(plan),
+        Some(Ok(run)) => {
+            run.failure().unwrap_or_else(|| "every run finds more changes to apply".to_owned())
         }
-        Some(Ok((plan, Some(outcome)))) => outcome.reasons(plan).join("; "),
         Some(Err(why)) => why.to_string(),
         None => "the run does not terminate".to_owned(),
     }
@@ -72,12 +78,11 @@ fn describe_end(end: Option<&ActorResult>) -> String {
 /// Follows the fix that a refusal suggests. If the fix runs an apply that suggests another fix, follows the next fix. Returns the stack
 /// if a fix edited it, or `Break` if the user can do nothing.
 async fn follow_fixes(
-    scene: &TrialContext,
-    trial: &Trial<'_>,
+    user: &SimulatedUser<'_, impl Executor>,
     mut fix: Option<Fix>,
     consents: &mut Vec<String>,
-    executor: &impl Executor,
 ) -> ControlFlow<(), Option<Stack>> {
+    let SimulatedUser { scene, trial, .. } = *user;
     let (all, mut edited) = (&Selection::default(), None);
     while let Some(next) = fix.take().filter(|_| scene.fixes.get() < MAX_FIXES) {
         scene.fixes.set(scene.fixes.get() + 1);
@@ -101,22 +106,21 @@ async fn follow_fixes(
                 kept.retain(|consent| {
                     !(consent.starts_with("Pod/") && trial.consents.contains(consent))
                 });
-                fix = apply(scene, trial, &apply_request(&first, &kept), all, executor).await
+                fix = apply(user, &apply_request(&first, &kept), all).await
             }
             Fix::ReplaceFirst(first) => {
-                fix = apply(scene, trial, &apply_request(&first, consents), all, executor).await
+                fix = apply(user, &apply_request(&first, consents), all).await
             }
             Fix::Target(address) => {
                 let selection = &Selection { targets: vec![address], ..Selection::default() };
-                fix = apply(scene, trial, &apply_request(trial.stack, &[]), selection, executor)
-                    .await;
+                fix = apply(user, &apply_request(trial.stack, &[]), selection).await;
             }
             Fix::Repair => {
                 if let Ok(operation) =
                     survey::requested::repair(&scene.sandbox, trial.stack, None).await
                 {
                     let request = PlanRequest { operation, ..apply_request(trial.stack, &[]) };
-                    fix = apply(scene, trial, &request, all, executor).await;
+                    fix = apply(user, &request, all).await;
                 }
             }
         }
@@ -124,17 +128,15 @@ async fn follow_fixes(
     ControlFlow::Continue(edited)
 }
 
-/// Returns the fix that a run suggests. `end` is `None` if the plan was not applied.
-fn find_fix(
-    scene: &TrialContext,
-    trial: &Trial<'_>,
-    plan: &Plan,
-    end: Option<ApplyOutcome>,
-) -> Option<Fix> {
-    match end {
+/// Returns the fix that a run suggests.
+fn find_fix(scene: &TrialContext, trial: &Trial<'_>, run: &ActorRun) -> Option<Fix> {
+    let ActorRun { plan, outcome } = run;
+    match outcome {
         None if plan.refusals.is_empty() => None,
         None => fix_for_refusals(scene, trial, plan),
-        Some(end) if end.failed.values().any(|it| matches!(it, StepOutcome::TimedOut(_))) => {
+        Some(end)
+            if end.failed.values().any(|outcome| matches!(outcome, StepOutcome::TimedOut(_))) =>
+        {
             Fix::after_timeout(plan)
         }
         Some(end) if !end.is_complete(plan) && was_scaled_in(trial) => Fix::for_empty_member(plan),
@@ -169,28 +171,28 @@ fn apply_request<'a>(stack: &'a Stack, consents: &'a [String]) -> PlanRequest<'a
 
 /// Runs an apply as part of a refusal's fix, without any consent to delete data. Returns the next fix.
 async fn apply(
-    scene: &TrialContext,
-    trial: &Trial<'_>,
+    user: &SimulatedUser<'_, impl Executor>,
     request: &PlanRequest<'_>,
     selection: &Selection,
-    executor: &impl Executor,
 ) -> Option<Fix> {
+    let SimulatedUser { scene, trial, executor } = *user;
     let name = format!("fix-{}", scene.fixes.get());
     let world = FaultyWorld::new(scene, &name, false, BTreeMap::new());
 
     let run = async {
         let plan = Arc::new(survey::plan_selection(&world, request, selection).await.ok()?);
-        Some(execute_plan(&world, plan, &name, executor).await)
+        Some(execute_plan(&world, plan, executor).await)
     };
-    let (plan, end) = world.run_until_killed(run).await.flatten()?;
-    if let Some(end) = end.as_ref().filter(|it| !it.is_complete(&plan)) {
-        scene.log(&format!("{name}: {}", end.reasons(&plan).join("; ")));
+    let run = world.run_until_killed(run).await.flatten()?;
+    if let Some(failure) = run.failure() {
+        scene.log(&format!("{name}: {failure}"));
     }
-    find_fix(scene, trial, &plan, end)
+    find_fix(scene, trial, &run)
 }
 
 fn describe_refusals(plan: &Plan) -> String {
-    let refusal =
-        |it: &Refusal| format!("{} ({}): {}; {}", it.address, it.rule, it.reason, it.help);
+    let refusal = |refusal: &Refusal| {
+        format!("{} ({}): {}; {}", refusal.address, refusal.rule, refusal.reason, refusal.help)
+    };
     format!("refused: {}", plan.refusals.iter().map(refusal).collect::<Vec<_>>().join("; "))
 }

@@ -14,19 +14,25 @@ use crate::observed::{LiveObject, Observed};
 /// Returns the ConfigMaps that a StatefulSet's pods read.
 pub fn config_maps(key: &ObjectKey, set: &LiveObject) -> BTreeSet<ObjectKey> {
     let pod = set.as_set().template();
-    let sources =
-        pod.containers().flat_map(ContainerView::env_sources).filter_map(|it| it.config_map());
+    let sources = pod
+        .containers()
+        .flat_map(ContainerView::env_sources)
+        .filter_map(|source| source.config_map());
     let variables = pod.containers().flat_map(ContainerView::env).filter_map(EnvView::config_map);
-    let names = sources.chain(variables).chain(pod.volumes().filter_map(|it| it.config_map()));
-    names
-        .map(|name| ObjectKey { kind: Kind::ConfigMap, name: name.to_owned(), ..key.clone() })
-        .collect()
+    let names =
+        sources.chain(variables).chain(pod.volumes().filter_map(|volume| volume.config_map()));
+    names.map(|name| config_map_key(key, name)).collect()
+}
+
+fn config_map_key(set: &ObjectKey, name: &str) -> ObjectKey {
+    ObjectKey { kind: Kind::ConfigMap, name: name.to_owned(), ..set.clone() }
 }
 
 /// True if an image's repository path contains one of `words`. The registry's host and the tag do not identify the program.
 pub fn has_image_word(image: &str, words: &[&str]) -> bool {
     let has_host = |first: &str| first.contains(['.', ':']);
-    let path = image.split_once('/').filter(|it| has_host(it.0)).map_or(image, |it| it.1);
+    let path =
+        image.split_once('/').filter(|(first, _)| has_host(first)).map_or(image, |(_, path)| path);
     let path = path.split([':', '@']).next().unwrap_or_default();
     words.iter().any(|word| path.contains(word))
 }
@@ -34,16 +40,13 @@ pub fn has_image_word(image: &str, words: &[&str]) -> bool {
 /// Resolves a container as it runs in the StatefulSet's first pod.
 pub(super) fn resolve(
     observed: &Observed,
-    (key, set): (&ObjectKey, &LiveObject),
+    key: &ObjectKey,
+    set: &LiveObject,
     container: ContainerView<'_>,
 ) -> ForeignContainer {
     let data = |name: &str| {
-        let live = observed.objects.get(&ObjectKey {
-            kind: Kind::ConfigMap,
-            name: name.to_owned(),
-            ..key.clone()
-        });
-        text_map(live.and_then(|it| it.metadata().data()))
+        let live = observed.objects.get(&config_map_key(key, name));
+        text_map(live.and_then(|live| live.metadata().data()))
     };
     // Kubernetes does not expand references in a value from a ConfigMap.
     let literal = |value: &str| value.replace('$', "$$");
@@ -65,25 +68,25 @@ pub(super) fn resolve(
     });
     let mut files = BTreeMap::new();
     for mount in container.mounts() {
-        let Some(volume) = set.as_set().template().volumes().find(|it| it.name() == mount.name())
+        let Some(volume) =
+            set.as_set().template().volumes().find(|volume| volume.name() == mount.name())
         else {
             continue;
         };
         for (entry, text) in volume.config_map().map(data).unwrap_or_default() {
-            let item = volume.config_map_items().find(|it| it["key"] == entry.as_str());
+            let item = volume.config_map_items().find(|item| item["key"] == entry.as_str());
             let file = if volume.config_map_items().len() == 0 {
                 Some(entry.as_str())
             } else {
-                item.and_then(|it| it["path"].as_str())
+                item.and_then(|item| item["path"].as_str())
             };
             let path = mount.path().unwrap_or_default().trim_end_matches('/');
-            match (file, mount.sub_path()) {
-                (Some(file), None) => drop(files.insert(format!("{path}/{file}"), text)),
-                (Some(file), Some(only)) if file == only => {
-                    drop(files.insert(path.to_owned(), text))
-                }
-                _ => {}
-            }
+            let path = match (file, mount.sub_path()) {
+                (Some(file), None) => format!("{path}/{file}"),
+                (Some(file), Some(only)) if file == only => path.to_owned(),
+                _ => continue,
+            };
+            files.insert(path, text);
         }
     }
     let words = container
@@ -95,8 +98,8 @@ pub(super) fn resolve(
         has_engine_image: false,
         image: container.image().unwrap_or_default().to_owned(),
         words: words
-            .filter(|it| *it != "\\")
-            .map(|it| it.replace(['"', '\''], "").trim_end_matches(';').to_owned())
+            .filter(|word| *word != "\\")
+            .map(|word| word.replace(['"', '\''], "").trim_end_matches(';').to_owned())
             .collect(),
         env: environment(imported.chain(declared)),
         files,

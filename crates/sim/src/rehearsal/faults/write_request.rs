@@ -18,13 +18,20 @@ pub(crate) enum WriteRequest {
 impl WriteRequest {
     /// True for an action, unless a backup step performs it on one of its Jobs. No plan lists those actions.
     pub(crate) fn is_step_action(&self) -> bool {
-        let is_worker = |it: &ObjectKey| it.kind == Kind::Job && it.name.starts_with("restic-");
+        let is_worker = |key: &ObjectKey| key.kind == Kind::Job && key.name.starts_with("restic-");
         matches!(self, Self::Perform(action) if !action.object().is_some_and(is_worker))
     }
 }
 
-/// The response to a write: the version after a compare-and-swap, or the output of an action.
-pub(crate) type WriteResponse = Result<(ObjectVersion, Option<StepOutput>), WriteError>;
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WriteResult {
+    /// The object's version after a compare-and-swap.
+    pub(crate) version: ObjectVersion,
+    /// The output of an action.
+    pub(crate) output: Option<StepOutput>,
+}
+
+pub(crate) type WriteResponse = Result<WriteResult, WriteError>;
 
 pub(crate) fn describe_action(action: &Action) -> String {
     match action {

@@ -9,14 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::engine::{Topology, host};
 use db_engine::placement::separation_loss::FailureDomain;
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
-use tsinfra_model::observed::{DatabaseScope, DatabaseView, ReadScope};
+use tsinfra_model::observed::{DatabaseScope, DatabaseView};
 use tsinfra_model::stack::Stack;
-use tsinfra_model::world::World as _;
 use tsinfra_planning::planner::rules::databases::colocation::consent_address;
 
 use super::state::{PlacementWatch, SafetyMonitor, SeparationMonitor};
-use crate::rehearsal::monitors::queries::text;
-use crate::sandbox::{Sandbox, SimCluster, now};
+use crate::sandbox::values::{label, node_name};
+use crate::sandbox::{SimCluster, databases};
 
 impl SeparationMonitor {
     /// Creates the monitor for replica placement. `original_name` returns the name that a cluster was created with.
@@ -25,8 +24,9 @@ impl SeparationMonitor {
         original_name: impl Fn(&tsinfra_model::stack::Cluster) -> String,
     ) -> Self {
         let consents = stack.clusters.values().flat_map(|cluster| {
-            FailureDomain::ALL
-                .map(|it| (consent_address(stack, &cluster.name, it), (original_name(cluster), it)))
+            FailureDomain::ALL.map(|domain| {
+                (consent_address(stack, &cluster.name, domain), (original_name(cluster), domain))
+            })
         });
         Self { consents: consents.collect(), ..Self::default() }
     }
@@ -54,13 +54,13 @@ impl SafetyMonitor {
     /// Checks the replica placement of each cluster that has finished executing its statements.
     pub(super) fn check_idle_clusters(&mut self, cluster: &SimCluster) {
         let is_done = |watch: &&PlacementWatch| {
-            let DatabaseScope { namespace, cluster: name, .. } = &watch.database;
-            let simulated = cluster.databases.get(&format!("{namespace}/{name}"));
-            watch.holders.is_empty() || simulated.is_none_or(|it| !it.has_pending_work())
+            let simulated = cluster.database(&watch.database.namespace, &watch.database.cluster);
+            watch.holders.is_empty()
+                || simulated.is_none_or(|database| !database.has_pending_work())
         };
         let done = self.separation.pending.values().filter(is_done);
         let done: Vec<(String, bool)> =
-            done.map(|it| (it.database.cluster.clone(), it.holders.is_empty())).collect();
+            done.map(|watch| (watch.database.cluster.clone(), watch.holders.is_empty())).collect();
         for (name, is_empty) in done {
             if is_empty || self.check_separation(cluster, &name) {
                 self.separation.pending.remove(&name);
@@ -100,11 +100,10 @@ impl PlacementWatch {
         let is_first = self.locations.is_empty();
         for address in topology.members.keys() {
             let pod = ObjectKey::namespaced(Kind::Pod, &self.database.namespace, host(address));
-            let node = cluster.get(&pod).map_or("", |pod| text(pod, "/spec/nodeName"));
-            let live = cluster.get(&ObjectKey::cluster_scoped(Kind::Node, node));
-            let zone =
-                live.map(|it| it["metadata"]["labels"][LABEL_ZONE].as_str().unwrap_or_default());
-            let found = [live.map(|_| node), zone].map(|it| it.map(str::to_owned));
+            let node = cluster.get(&pod).map_or("", node_name);
+            let live = cluster.node(node);
+            let zone = live.map(|node| label(node, LABEL_ZONE));
+            let found = [live.map(|_| node), zone].map(|name| name.map(str::to_owned));
             let is_added = is_autoscaled && !is_first && !self.locations.contains_key(address);
             let first = self.locations.entry(address.clone()).or_insert_with(|| found.clone());
             if is_added || live.is_some() && *first != found {
@@ -121,16 +120,18 @@ impl PlacementWatch {
         before: &BTreeSet<String>,
         after: &BTreeSet<String>,
     ) -> bool {
-        let named = self.locations.values().filter_map(|it| it[at].as_deref());
+        let named = self.locations.values().filter_map(|location| location[at].as_deref());
         let named: BTreeSet<&str> = named.filter(|name| !name.is_empty()).collect();
-        if named.len() < 2 || before.union(after).any(|it| self.rescheduled.contains(it)) {
+        if named.len() < 2 || before.union(after).any(|address| self.rescheduled.contains(address))
+        {
             return false;
         }
         let exposure = |holders: &BTreeSet<String>| {
             let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
             for address in holders {
                 // A member whose node is gone counts as a domain of its own.
-                let domain = self.locations.get(address).and_then(|it| it[at].as_deref());
+                let domain =
+                    self.locations.get(address).and_then(|location| location[at].as_deref());
                 *counts.entry(domain.unwrap_or(address)).or_default() += 1;
             }
             (counts.len(), counts.values().any(|count| 2 * count >= holders.len()))
@@ -142,9 +143,7 @@ impl PlacementWatch {
 }
 
 fn topology(cluster: &SimCluster, database: &DatabaseScope) -> Option<Topology> {
-    let scope = ReadScope { databases: vec![database.clone()], ..ReadScope::default() };
-    let mut seen = now(Sandbox::from_snapshot(cluster.clone()).observe(&scope)).ok()?;
-    match seen.databases.remove(&database.cluster)? {
+    match databases::view(cluster, database) {
         DatabaseView::Available(topology) => Some(topology),
         DatabaseView::Absent | DatabaseView::Unreachable { .. } => None,
     }
