@@ -151,7 +151,9 @@ pub async fn observe_for_plan(
         survey.observed.replica_maps = seen.replica_maps;
         survey.observed.invalid_credentials = seen.invalid_credentials;
     }
-    if purpose == PlanPurpose::Apply {
+    // The backup before a destroy waits for the replicas, so its plan must detect a stall too.
+    let backs_up = survey.stack.backups.values().any(|backup| backup.before_risky_steps);
+    if purpose == PlanPurpose::Apply || purpose == PlanPurpose::Destroy && backs_up {
         metrics::read(world, &survey.desired, &mut survey.observed).await?;
     }
     // Only an apply restores `spread`.

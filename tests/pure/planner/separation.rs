@@ -308,10 +308,6 @@ fn replacement_needs_consent_only_if_it_could_colocate() {
     }
 }
 
-fn request(stack: &Stack) -> PlanRequest<'_> {
-    PlanRequest { stack, digest: "of-a-test", operation: Operation::Apply, consents: &[] }
-}
-
 /// Puts a member into a crash loop.
 fn fail(world: &Sandbox, member: &str) -> ObjectKey {
     let pod = within(Kind::Pod, member);
