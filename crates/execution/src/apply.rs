@@ -1,13 +1,17 @@
 //! The executor. It runs a plan's steps in dependency order, reads Kubernetes and the databases to detect when each step is
 //! complete, and makes no decisions of its own.
 //!
-//! The first Ctrl-C stops all waiting immediately. A step's action is a single request, and is never canceled. No cleanup is
-//! needed, because Kubernetes and the databases continue the work that the steps were waiting for.
+//! The first Ctrl-C stops all waiting. Most actions are one short request, which runs to its end. A
+//! statement that responds only after its work, and any request of a backup, is abandoned instead,
+//! and may still take effect. Kubernetes and the databases continue the work that the steps were
+//! waiting for, so only the Jobs of backups and restores need a cleanup.
 
 mod backup;
 mod catch_up;
+mod completion;
 pub mod event;
 pub mod expect;
+mod heartbeats;
 pub mod lock_guard;
 pub mod identity;
 pub mod jobs;
@@ -28,23 +32,22 @@ mod wait_loop;
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use db_engine::replication::FirstSeen;
 use event::{StepEvent, StepEventKind};
 use expect::Staleness;
 use identity::ClusterIds;
 use lock_guard::{LockEvent, LockGuard, LockRequest, POLL_INTERVAL};
-use outcome::StepResult;
 pub use outcome::{ApplyOutcome, LockError, StepOutcome, end_label};
 use progress_counts::PlannedRestarts;
 use retry::RECHECK_TIMEOUT;
 use running::RunningSteps;
-use step_context::{ApplyGuards, StepContext};
+use step::StepEnd;
+use step_context::StepContext;
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::observed::ReadScope;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::graph::{Schedule, StepGraph};
 use tsinfra_model::plan::policy::window::Postponement;
-use tsinfra_model::plan::step::{Action, Step, StepId};
+use tsinfra_model::plan::step::{Action, Step};
 use tsinfra_model::world::World;
 
 /// The caller's part in an apply.
@@ -63,13 +66,9 @@ impl Supervisor for () {}
 
 struct ApplyRun<'a> {
     supervisor: &'a dyn Supervisor,
-    world: &'a dyn World,
-    plan: &'a Plan,
-    restarts: PlannedRestarts<'a>,
-    first_seen: RefCell<FirstSeen>,
-    backups: backup::Sessions<'a>,
-    stop: &'a AtomicBool,
-    on_event: RefCell<&'a mut dyn FnMut(&StepEvent)>,
+    /// The context of steps that run without the stack lock.
+    context: StepContext<'a>,
+    on_event: &'a dyn Fn(&StepEvent),
 }
 
 /// Runs a plan. The first Ctrl-C sets `stop`, which ends all waits and prevents new steps from starting.
@@ -92,17 +91,27 @@ pub async fn run_supervised(
     lock_request: &LockRequest,
     stop: &AtomicBool,
     supervisor: &dyn Supervisor,
-    mut on_event: impl FnMut(&StepEvent),
+    on_event: impl FnMut(&StepEvent),
     mut on_lock_event: impl FnMut(&LockEvent),
 ) -> ApplyOutcome {
-    let (restarts, first_seen) = (PlannedRestarts::from_plan(plan), RefCell::default());
-    let (backups, on_event) =
-        (backup::Sessions::new(lock_request), RefCell::new(&mut on_event as _));
-    let run = ApplyRun { supervisor, world, plan, restarts, first_seen, backups, stop, on_event };
+    let context = StepContext {
+        world,
+        plan,
+        restarts: &PlannedRestarts::from_plan(plan),
+        first_seen: &RefCell::default(),
+        stop,
+        lock_request,
+        lock: None,
+        cluster_ids: None,
+        heartbeats: None,
+        on_event: &|_| (),
+    };
+    let on_event = RefCell::new(on_event);
+    let run = ApplyRun { supervisor, context, on_event: &|event| on_event.borrow_mut()(event) };
     if plan.only_reads_databases() {
         run.run_without_lock().await
     } else {
-        run.run_under_lock(lock_request, &mut on_lock_event).await
+        run.run_under_lock(&mut on_lock_event).await
     }
 }
 
@@ -111,45 +120,35 @@ impl ApplyRun<'_> {
     async fn run_without_lock(&self) -> ApplyOutcome {
         let mut outcome = ApplyOutcome::default();
         self.supervisor.begin().await;
-        self.run_steps(None, &mut outcome).await;
+        self.run_steps(self.context, &mut outcome).await;
         outcome
     }
 
     /// Checks the plan, acquires the lock, executes the plan and releases the lock.
-    async fn run_under_lock(
-        &self,
-        lock_request: &LockRequest,
-        on_lock_event: &mut dyn FnMut(&LockEvent),
-    ) -> ApplyOutcome {
-        let Self { world, plan, stop, .. } = *self;
+    async fn run_under_lock(&self, on_lock_event: &mut dyn FnMut(&LockEvent)) -> ApplyOutcome {
+        let StepContext { world, plan, stop, lock_request, .. } = self.context;
         let mut outcome = ApplyOutcome::default();
         if !self.is_plan_current(&mut outcome).await {
             return outcome;
         }
         self.create_namespace(&mut outcome).await;
-        if outcome.failed.is_empty() && !stop.load(Ordering::Relaxed) {
-            match lock_guard::acquire(
-                world,
-                &plan.namespace,
-                &plan.stack,
-                lock_request,
-                stop,
-                on_lock_event,
-            )
-            .await
-            {
-                Ok(lock_guard) => {
-                    let is_stack_gone = self.execute(&lock_guard, &mut outcome).await;
-                    // A request without a response may still take effect. Leave the lock to expire, as after a crash, so that the
-                    // next process waits until it no longer can.
-                    match (is_stack_gone, outcome.is_in_doubt()) {
-                        (_, true) => {}
-                        (true, false) => lock_guard.remove().await,
-                        (false, false) => lock_guard.release().await,
-                    }
+        if !outcome.failed.is_empty() || stop.load(Ordering::Relaxed) {
+            return outcome;
+        }
+        let Plan { namespace, stack, .. } = plan;
+        match lock_guard::acquire(world, namespace, stack, lock_request, stop, on_lock_event).await
+        {
+            Ok(lock_guard) => {
+                let is_stack_gone = self.execute(&lock_guard, &mut outcome).await;
+                // A request without a response may still take effect. Leave the lock to expire, as
+                // after a crash, so that the next process waits until it no longer can.
+                match (is_stack_gone, outcome.is_in_doubt()) {
+                    (_, true) => {}
+                    (true, false) => lock_guard.remove().await,
+                    (false, false) => lock_guard.release().await,
                 }
-                Err(not_held) => outcome.lock_error = Some(not_held),
             }
+            Err(error) => outcome.lock_error = Some(error),
         }
         outcome
     }
@@ -157,16 +156,15 @@ impl ApplyRun<'_> {
     /// True if the plan's preconditions still hold, ignoring those of completed steps. A failure that may be temporary is checked
     /// again before the plan is declared stale.
     async fn is_plan_current(&self, outcome: &mut ApplyOutcome) -> bool {
-        let started = self.world.elapsed();
+        let StepContext { world, plan, stop, .. } = self.context;
+        let started = world.elapsed();
         loop {
-            if let Err((id, step_outcome)) =
-                expect::check_steps(self.world, self.plan, &outcome.done).await
-            {
+            if let Err((id, step_outcome)) = expect::check_steps(world, plan, &outcome.done).await {
                 outcome.failed.insert(id, step_outcome);
                 return false;
             }
-            let change = match expect::objects(self.world, self.plan).await {
-                Ok(None) => expect::databases(self.world, self.plan).await.err(),
+            let change = match expect::objects(world, plan).await {
+                Ok(None) => expect::databases(world, plan).await.err(),
                 Ok(Some(reason)) => Some(Staleness { reason, is_transient: false }),
                 Err((id, step_outcome)) => {
                     outcome.failed.insert(id, step_outcome);
@@ -174,44 +172,47 @@ impl ApplyRun<'_> {
                 }
             };
             let Some(Staleness { reason, is_transient }) = change else { return true };
-            let is_expired = self.world.elapsed().saturating_sub(started) >= RECHECK_TIMEOUT;
-            if !is_transient || is_expired || self.stop.load(Ordering::Relaxed) {
+            let is_expired = world.elapsed().saturating_sub(started) >= RECHECK_TIMEOUT;
+            if !is_transient || is_expired || stop.load(Ordering::Relaxed) {
                 outcome.stale = Some(reason);
                 return false;
             }
             self.report_waiting(reason);
-            self.world.wait_for_change(&ReadScope::default(), POLL_INTERVAL).await;
+            world.wait_for_change(&ReadScope::default(), POLL_INTERVAL).await;
         }
     }
 
     /// Reports why the apply has not started yet, as a `Waiting` event of the plan's first step.
     fn report_waiting(&self, why: String) {
-        let first = self.plan.order().unwrap_or_default().into_iter().next();
+        let StepContext { world, plan, .. } = self.context;
+        let first = plan.order().unwrap_or_default().into_iter().next();
         if let Some(step) = first.cloned() {
-            let event =
-                StepEvent { at: self.world.elapsed(), step, kind: StepEventKind::waiting(why) };
-            (self.on_event.borrow_mut())(&event);
+            (self.on_event)(&StepEvent {
+                at: world.elapsed(),
+                step,
+                kind: StepEventKind::waiting(why),
+            });
         }
     }
 
     /// Creates the stack's namespace before taking the lock, which is stored there. Kubernetes resolves concurrent creations.
     async fn create_namespace(&self, outcome: &mut ApplyOutcome) {
-        let namespace =
-            self.plan.steps.iter().find(|(_, step)| is_namespace_creation(&step.action));
-        if let Some((id, _)) = namespace {
-            let step_outcome = self.run_step(id, None, &Cell::default()).await;
-            outcome.add(step_outcome);
+        let mut steps = self.context.plan.steps.iter();
+        if let Some((id, _)) = steps.find(|(_, step)| is_namespace_creation(&step.action)) {
+            let end = step::run(self.context, id, None, &Cell::default(), self.on_event).await;
+            outcome.add(id.clone(), end.result);
         }
     }
 
     /// Runs a plan's steps, and saves the stack's state both before (as intended) and after (as observed). Returns true if
     /// nothing remains of the stack.
     async fn execute(&self, lock_guard: &LockGuard<'_>, outcome: &mut ApplyOutcome) -> bool {
+        let StepContext { world, plan, stop, .. } = self.context;
         // The previous lock holder may have changed the objects that the plan is based on.
         if !self.is_plan_current(outcome).await {
             return false;
         }
-        let inventory = match identity::load_inventory(self.world, self.plan).await {
+        let inventory = match identity::load_inventory(world, plan).await {
             Ok(inventory) => inventory,
             Err(StepOutcome::ClusterIdMismatch(why)) => {
                 outcome.cluster_id_mismatch = Some(why);
@@ -222,75 +223,56 @@ impl ApplyRun<'_> {
                 return false;
             }
         };
-        if let Err(step_outcome) = final_state::save(self.world, lock_guard, &inventory).await {
+        if let Err(step_outcome) = final_state::save(world, lock_guard, &inventory).await {
             outcome.inventory_error = Some(step_outcome);
             return false;
         }
         self.supervisor.begin().await;
-        let identities = ClusterIds::new(self.world, self.plan, lock_guard, self.stop, inventory);
-        self.run_steps(Some((lock_guard, &identities)), outcome).await;
+        let cluster_ids = &ClusterIds::new(world, plan, lock_guard, stop, inventory);
+        let context =
+            StepContext { lock: Some(lock_guard), cluster_ids: Some(cluster_ids), ..self.context };
+        self.run_steps(context, outcome).await;
         let is_lock_lost = outcome
             .failed
             .values()
             .any(|step_outcome| matches!(step_outcome, StepOutcome::LockLost(_)));
-        !is_lock_lost
-            && final_state::finalize(self.world, self.plan, (lock_guard, &identities), outcome)
-                .await
+        !is_lock_lost && final_state::finalize(world, plan, lock_guard, cluster_ids, outcome).await
     }
 
-    async fn run_steps(&self, guards: Option<ApplyGuards<'_>>, outcome: &mut ApplyOutcome) {
-        let mut schedule = Schedule::new(StepGraph::new(&self.plan.steps));
+    async fn run_steps(&self, context: StepContext<'_>, outcome: &mut ApplyOutcome) {
+        let StepContext { plan, stop, .. } = context;
+        let mut schedule = Schedule::new(StepGraph::new(&plan.steps));
         for done in &outcome.done {
             schedule.start(done);
             schedule.finish(done);
         }
-        let mut running = RunningSteps::default();
+        let (mut running, mut handovers) = (RunningSteps::default(), backup::Handovers::default());
         loop {
-            let halted = !outcome.failed.is_empty() || self.stop.load(Ordering::Relaxed);
+            let halted = !outcome.failed.is_empty() || stop.load(Ordering::Relaxed);
             while !halted
                 && running.has_free_slot()
                 && let Some(id) = schedule.start_next()
             {
-                if let Err(why) = self.supervisor.admit(self.plan, &self.plan.steps[id]) {
+                if let Err(why) = self.supervisor.admit(plan, &plan.steps[id]) {
                     outcome.postponed.insert(id.clone(), why);
                     continue;
                 }
+                let input = handovers.take_for(&plan.steps[id]);
                 running.start(move |is_waiting| async move {
-                    self.run_step(id, guards, &is_waiting).await
+                    step::run(context, id, input, &is_waiting, self.on_event).await
                 });
             }
             if running.is_empty() {
                 break;
             }
-            let Some((id, step_outcome)) = running.next().await else { continue };
-            outcome.add((id.clone(), step_outcome));
-            if outcome.done.contains(&id) {
-                schedule.finish(&id);
+            let Some(StepEnd { id, result, handover }) = running.next().await else { continue };
+            handovers.put(id, handover);
+            if result.is_ok() {
+                schedule.finish(id);
             }
+            outcome.add(id.clone(), result);
         }
-        backup::abandon(&self.context(guards, &Cell::default()), &self.backups).await;
-    }
-
-    fn context<'a>(
-        &'a self,
-        guards: Option<ApplyGuards<'a>>,
-        is_waiting: &'a Cell<bool>,
-    ) -> StepContext<'a> {
-        let Self { world, plan, stop, .. } = *self;
-        let Self { restarts, first_seen, .. } = self;
-        StepContext { world, plan, restarts, first_seen, stop, is_waiting, guards }
-    }
-
-    /// Runs one step, and sets `is_waiting` once the step has to wait.
-    async fn run_step(
-        &self,
-        id: &StepId,
-        held: Option<ApplyGuards<'_>>,
-        is_waiting: &Cell<bool>,
-    ) -> (StepId, StepResult) {
-        let context = self.context(held, is_waiting);
-        let on_event = |event: &StepEvent| (self.on_event.borrow_mut())(event);
-        (id.clone(), step::run(&context, &self.backups, id, &on_event).await)
+        handovers.abandon(&context).await;
     }
 }
 

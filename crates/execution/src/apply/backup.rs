@@ -1,6 +1,10 @@
-//! Runs the steps of backups and restores. Such a step sends many requests, and keeps its results in a session for the next step.
+//! Runs the steps of backups and restores.
+//!
+//! These steps form a chain from `Open` to `Close`. Each step owns the chain's [`Handover`] while it
+//! runs, and the executor moves the handover to the step that depends on it. A chain that ends early
+//! leaves its handover to [`Handovers::abandon`], which deletes the Jobs.
 
-mod session;
+mod task_run;
 mod jobs;
 mod repository;
 mod databases;
@@ -9,81 +13,179 @@ mod create;
 mod load;
 mod verify;
 
-use std::rc::Rc;
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 
-pub(super) use session::Sessions;
-use session::TaskRun;
+use load::RestoreProgress;
+use task_run::{PendingBackup, TaskRun, Worker, out_of_order};
+use tsinfra_model::backup::catalog::{BackupSeries, Catalog};
+use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::task::{BackupAction, BackupResult, BackupTask};
+use tsinfra_model::plan::step::{Action, Step, StepId};
 use tsinfra_model::world::StepOutput;
 
-use super::event::StepEventKind;
+use super::heartbeats::Heartbeats;
 use super::outcome::{StepOutcome, StepResult};
 use super::step_context::StepContext;
 
-pub(super) async fn run(
+/// The open repository and the result that a step passes to the next step of its chain.
+pub(super) struct Handover<'a> {
+    /// The action that opened the repository.
+    action: &'a BackupAction,
+    workers: Vec<Worker>,
+    heartbeats: Heartbeats,
+    catalog: Catalog,
+    /// The `NAME` of `[backup.NAME]`, once a new backup has started.
+    backup_name: Option<String>,
+    output: TaskOutput,
+}
+
+/// The result of one task, which is the input of the next.
+#[derive(Default)]
+enum TaskOutput {
+    #[default]
+    Nothing,
+    Surveyed(PendingBackup),
+    Exported(PendingBackup),
+    Uploaded(BackupManifest),
+    Committed(BackupSeries),
+    Selected(RestoreProgress),
+    Loaded(RestoreProgress),
+}
+
+/// The handovers that no running step owns, each with the ID of the step that returned it.
+#[derive(Default)]
+pub(super) struct Handovers<'a>(BTreeMap<&'a StepId, Box<Handover<'a>>>);
+
+impl<'a> Handovers<'a> {
+    pub(super) fn put(&mut self, id: &'a StepId, handover: Option<Box<Handover<'a>>>) {
+        self.0.extend(handover.map(|handover| (id, handover)));
+    }
+
+    /// Removes and returns the handover of the step that precedes `step` in its chain.
+    pub(super) fn take_for(&mut self, step: &Step) -> Option<Box<Handover<'a>>> {
+        let Action::Backup(action) = &step.action else { return None };
+        let continues = |opened: &BackupAction| {
+            !matches!(action.task, BackupTask::Open { .. })
+                && opened.database == action.database
+                && opened.repository == action.repository
+        };
+        let mut earlier = self.0.iter().filter(|(id, _)| step.after.contains(**id));
+        let (&id, _) = earlier.find(|(_, handover)| continues(handover.action))?;
+        self.0.remove(id)
+    }
+
+    /// Deletes the Jobs of the chains that failed, were interrupted or were postponed. Any other Job
+    /// ends when its heartbeats stop.
+    pub(super) async fn abandon(self, context: &StepContext<'_>) {
+        for handover in self.0.into_values() {
+            // The backup may be complete although its retention has failed.
+            let _ = handover.close(context, handover.backup_name.as_deref()).await;
+        }
+    }
+}
+
+/// Runs a step. Afterwards, `handover` is set unless the step has closed the chain. A failed step
+/// leaves the handover too, because its Jobs must still be deleted.
+pub(super) async fn run<'a>(
     context: &StepContext<'_>,
-    sessions: &Sessions<'_>,
-    action: &BackupAction,
-    report: &dyn Fn(StepEventKind),
+    action: &'a BackupAction,
+    handover: &mut Option<Box<Handover<'a>>>,
 ) -> StepResult {
-    context.is_waiting.set(true);
-    let session: Rc<_> = sessions.get(action);
-    let lock = context.guards.map(|(lock, _)| lock);
-    let run = TaskRun {
-        context,
-        request: sessions.lock_request,
-        action,
-        session: &session,
-        lock,
-        report,
+    let handover = match &action.task {
+        BackupTask::Open { .. } => handover.insert(Box::new(Handover {
+            action,
+            workers: Vec::new(),
+            heartbeats: Heartbeats::default(),
+            catalog: Catalog::default(),
+            backup_name: None,
+            output: TaskOutput::Nothing,
+        })),
+        BackupTask::Close { name } => {
+            let handover = handover.take().ok_or_else(out_of_order)?;
+            return handover.close(context, name.as_deref()).await.map(|()| None);
+        }
+        _ => handover.as_mut().ok_or_else(out_of_order)?,
     };
-    match perform(run, sessions).await {
+    match handover.perform(context, &action.task).await {
         Ok(result) => Ok(result.map(|result| StepOutput::Backup(Box::new(result)))),
         Err(StepOutcome::Refused(why)) => {
+            let run = TaskRun { context, action, workers: &handover.workers };
             Err(StepOutcome::Refused(jobs::with_cause(run, why).await))
         }
         Err(outcome) => Err(outcome),
     }
 }
 
-async fn perform(
-    run: TaskRun<'_>,
-    sessions: &Sessions<'_>,
-) -> Result<Option<BackupResult>, StepOutcome> {
-    match &run.action.task {
-        BackupTask::Open { jobs, create } => {
-            jobs::start(run, jobs).await?;
-            repository::open(run, *create).await.map(|()| None)
+impl Handover<'_> {
+    /// Runs a task on the output of the previous task. Returns the result to show to the user.
+    async fn perform(
+        &mut self,
+        context: &StepContext<'_>,
+        task: &BackupTask,
+    ) -> Result<Option<BackupResult>, StepOutcome> {
+        let Self { action, workers, heartbeats, catalog, backup_name, output } = self;
+        let heartbeats = &*heartbeats;
+        let context = &StepContext { heartbeats: Some(heartbeats), ..*context };
+        let run = TaskRun { context, action, workers: &[] };
+        if let BackupTask::Open { jobs: placement, .. } = task {
+            jobs::create_all(run, placement, workers).await?;
+            jobs::await_pods(run, workers, heartbeats).await?;
         }
-        BackupTask::Survey { name } => create::survey(run, name).await.map(|()| None),
-        BackupTask::Cut { every_replica } => cut::run(run, *every_replica).await.map(|()| None),
-        BackupTask::Upload => create::upload(run).await.map(|()| None),
-        BackupTask::Commit => create::commit(run).await.map(Some),
-        BackupTask::Expire { ids, keep } => repository::expire(run, ids, *keep).await,
-        BackupTask::Select { source, part, target } => {
-            load::select(run, source, part.as_ref(), *target).await.map(|()| None)
+        let run = TaskRun { workers, ..run };
+        match (task, std::mem::take(output)) {
+            (BackupTask::Open { create, .. }, _) => {
+                *catalog = repository::open(run, *create).await?
+            }
+            (BackupTask::Survey { name }, _) => {
+                *output = TaskOutput::Surveyed(create::survey(run, catalog, name).await?);
+                *backup_name = Some(name.clone());
+            }
+            (BackupTask::Cut { every_replica }, TaskOutput::Surveyed(backup)) => {
+                *output = TaskOutput::Exported(cut::run(run, backup, *every_replica).await?);
+            }
+            (BackupTask::Upload, TaskOutput::Exported(backup)) => {
+                *output = TaskOutput::Uploaded(create::upload(run, backup).await?);
+            }
+            (BackupTask::Commit, TaskOutput::Uploaded(manifest)) => {
+                *output = TaskOutput::Committed(manifest.backup.series.clone());
+                return create::commit(run, catalog, manifest).await.map(Some);
+            }
+            (BackupTask::Expire { ids, keep }, TaskOutput::Committed(series)) => {
+                return repository::expire(run, catalog, &series, ids, *keep).await;
+            }
+            (BackupTask::Select { source, part, target }, _) => {
+                let restore = load::select(run, catalog, source, part.as_ref(), *target).await?;
+                *output = TaskOutput::Selected(restore);
+            }
+            (BackupTask::Load, TaskOutput::Selected(restore)) => {
+                *output = TaskOutput::Loaded(load::run(run, restore).await?);
+            }
+            (BackupTask::Verify, TaskOutput::Loaded(restore)) => {
+                return verify::run(run, restore).await.map(Some);
+            }
+            (BackupTask::Check, _) => repository::check(run).await?,
+            (BackupTask::Record { id, seconds }, _) => {
+                return repository::record(run, catalog, id, *seconds).await.map(Some);
+            }
+            _ => return Err(out_of_order()),
         }
-        BackupTask::Load => load::run(run).await.map(|()| None),
-        BackupTask::Verify => verify::run(run).await.map(Some),
-        BackupTask::Check => repository::check(run).await.map(|()| None),
-        BackupTask::Record { id, seconds } => repository::record(run, id, *seconds).await.map(Some),
-        BackupTask::Close { name } => {
-            let saved = repository::save_catalog(run, name.as_deref()).await;
-            sessions.remove(run.action);
-            jobs::stop(run).await.and(saved).map(|()| None)
-        }
+        Ok(None)
     }
-}
 
-/// Deletes the Jobs that failed or interrupted steps have left. Any other Job ends when its heartbeats stop.
-pub(super) async fn abandon(context: &StepContext<'_>, sessions: &Sessions<'_>) {
-    for (action, session) in sessions.take_all() {
-        let (request, report) = (sessions.lock_request, &|_| ());
-        let lock = context.guards.map(|(lock, _)| lock);
-        let run = TaskRun { context, request, action: &action, session: &session, lock, report };
-        let name = session.draft.borrow().as_ref().map(|it| it.manifest.backup.series.name.clone());
-        // The backup may be complete although its retention has failed.
-        let _ = repository::save_catalog(run, name.as_deref()).await;
-        let _ = jobs::stop(run).await;
+    /// Saves the list of the backups of `[backup.NAME]`, and deletes the Jobs even if that fails.
+    async fn close(
+        &self,
+        context: &StepContext<'_>,
+        name: Option<&str>,
+    ) -> Result<(), StepOutcome> {
+        // The cleanup also runs after Ctrl-C.
+        let context = &StepContext { stop: &AtomicBool::new(false), ..*context };
+        let run = TaskRun { context, action: self.action, workers: &self.workers };
+        let saved = match name {
+            Some(name) => repository::save_catalog(run, &self.catalog, name).await,
+            None => Ok(()),
+        };
+        jobs::stop(run).await.and(saved)
     }
 }

@@ -3,6 +3,7 @@
 pub(super) mod comparison;
 
 use std::time::Duration;
+use tsinfra_model::wording::seconds;
 
 use db_engine::engine::{Topology, host};
 use db_engine::replication::{BLOCKED, CatchUp, STALL, Verdict, links};
@@ -19,6 +20,12 @@ use super::step_context::StepContext;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1200);
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the outcome of a step whose replicas still lag after [`TIMEOUT`].
+pub(super) fn timed_out(why: &str) -> StepOutcome {
+    let timeout = seconds(TIMEOUT.as_secs());
+    StepOutcome::TimedOut(format!("replicas did not catch up within {timeout}: {why}"))
+}
 
 /// Reads the replication lag of the selected replicas once. Returns `None` if they have caught up, or else the reason to wait.
 ///

@@ -13,7 +13,6 @@ use tsinfra_model::world::World;
 use super::identity::ClusterIds;
 use super::lock_guard::LockGuard;
 use super::outcome::{ApplyOutcome, StepOutcome};
-use super::step_context::ApplyGuards;
 
 /// Saves the stack's state if the lock is still held, so that a paused process cannot overwrite the next lock holder's state.
 pub async fn save(
@@ -32,7 +31,8 @@ pub async fn save(
 pub(super) async fn finalize(
     world: &dyn World,
     plan: &Plan,
-    (lock_guard, cluster_ids): ApplyGuards<'_>,
+    lock_guard: &LockGuard<'_>,
+    cluster_ids: &ClusterIds<'_>,
     outcome: &mut ApplyOutcome,
 ) -> bool {
     let complete = outcome.done.len() == plan.steps.len();

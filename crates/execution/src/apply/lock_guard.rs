@@ -5,7 +5,6 @@
 //! interrupted apply is resumed by planning again from the observed state.
 
 mod priority;
-pub(super) mod long_request;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -166,8 +165,7 @@ pub async fn acquire<'a>(
                 if !std::mem::replace(&mut is_reported, true) {
                     on_event(&LockEvent::Waiting(lock));
                 }
-                world.wait_for_change(&scope, LOCK_POLL_INTERVAL).await;
-                tokio::task::yield_now().await;
+                pause(world, &scope, LOCK_POLL_INTERVAL).await;
             }
         }
     }
@@ -370,18 +368,32 @@ pub(super) async fn sleep_renewing_lease(
 ) -> Result<(), StepOutcome> {
     let deadline = world.elapsed() + time;
     loop {
-        if stop.load(Ordering::Relaxed) {
-            return Err(StepOutcome::Interrupted);
-        }
-        if let Some(lock_guard) = lock_guard {
-            lock_guard.renew().await?;
-        }
+        keep_alive(lock_guard, stop).await?;
         let remaining = deadline.saturating_sub(world.elapsed());
         if remaining.is_zero() {
             return Ok(());
         }
-        world.wait_for_change(&ReadScope::default(), remaining.min(POLL_INTERVAL)).await;
-        // A simulated `World` never sleeps, so yield to concurrent steps.
-        tokio::task::yield_now().await;
+        pause(world, &ReadScope::default(), remaining.min(POLL_INTERVAL)).await;
     }
+}
+
+/// Renews the lock if a renewal is due. Fails if the user has interrupted the apply.
+pub(super) async fn keep_alive(
+    lock_guard: Option<&LockGuard<'_>>,
+    stop: &AtomicBool,
+) -> Result<(), StepOutcome> {
+    if stop.load(Ordering::Relaxed) {
+        return Err(StepOutcome::Interrupted);
+    }
+    match lock_guard {
+        Some(lock_guard) => lock_guard.renew().await,
+        None => Ok(()),
+    }
+}
+
+/// Returns after `time`, or as soon as anything in `scope` may have changed.
+pub(super) async fn pause(world: &dyn World, scope: &ReadScope, time: Duration) {
+    world.wait_for_change(scope, time).await;
+    // A simulated `World` never sleeps, so yield to concurrent steps.
+    tokio::task::yield_now().await;
 }

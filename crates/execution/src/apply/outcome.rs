@@ -93,13 +93,15 @@ pub struct ApplyOutcome {
 }
 
 impl ApplyOutcome {
-    pub(super) fn add(&mut self, (id, result): (StepId, StepResult)) {
+    pub(super) fn add(&mut self, id: StepId, result: StepResult) {
         match result {
             Ok(output) => {
                 self.outputs.extend(output.map(|output| (id.clone(), output)));
                 self.done.insert(id);
             }
-            Err(step_outcome) => drop(self.failed.insert(id, step_outcome)),
+            Err(step_outcome) => {
+                self.failed.insert(id, step_outcome);
+            }
         }
     }
 

@@ -34,14 +34,14 @@ impl<'a> PlannedRestarts<'a> {
     }
 }
 
-/// The counts to show while a step waits. `parts` is the step's own progress, as `(done, total)`.
+/// The counts to show while a step waits. `done` and `total` are the step's own progress.
 pub fn counts(
     until: &Until,
     restarts: &PlannedRestarts<'_>,
     observed: &Observed,
-    parts: (u32, u32),
+    done: u32,
+    total: u32,
 ) -> Vec<ProgressCount> {
-    let (done, total) = parts;
     match until {
         Until::RolledOut { .. } => vec![ProgressCount { label: "ready", done, total }],
         Until::Joined { .. } => vec![ProgressCount { label: "serving", done, total }],

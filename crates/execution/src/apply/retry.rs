@@ -13,12 +13,11 @@ use tsinfra_model::world::{StepOutput, WriteError};
 
 use super::catch_up::comparison::{Comparisons, UncomparedGroups};
 use super::event::StepEventKind;
-use super::lock_guard::long_request::LongRequest;
-use super::lock_guard::{POLL_INTERVAL, sleep_renewing_lease};
+use super::lock_guard::POLL_INTERVAL;
 use super::outcome::StepOutcome;
 use super::step_context::StepContext;
 use super::step_progress::StepProgress;
-use super::{catch_up, expect, rollback, wait};
+use super::{catch_up, expect, rollback, wait, wait_loop};
 
 /// How long a step's precondition may keep failing before the plan is declared stale. The delay tolerates a missed readiness
 /// probe: probes run every few seconds, and one success makes a pod ready again.
@@ -35,9 +34,8 @@ pub(super) async fn act_with_retries(
     context: &StepContext<'_>,
     id: &StepId,
     step: &Step,
-    report: &impl Fn(StepEventKind),
 ) -> Result<ActionAttempt, StepOutcome> {
-    let (world, lock_guard) = (context.world, context.guards.map(|(lock_guard, _)| lock_guard));
+    let world = context.world;
     let (mut unmet_since, mut busy_since, mut backoff) = (None, None, POLL_INTERVAL);
     let (mut replicas, mut lagging_since, mut reported_at) = (CatchUp::default(), None, None);
     // A step without a completion condition can spend its whole timeout on retries.
@@ -48,26 +46,22 @@ pub(super) async fn act_with_retries(
     };
     let mut comparisons = Comparisons::default();
     loop {
-        match act(context, (id, step), &mut replicas, &comparisons, report).await? {
+        match act(context, id, step, &mut replicas, &comparisons).await? {
             ActionAttempt::Uncompared(groups) => {
-                Box::pin(comparisons.run_round(context, groups, report)).await?;
+                Box::pin(comparisons.run_round(context, groups)).await?;
                 (unmet_since, lagging_since, replicas) = (None, None, CatchUp::default());
             }
             ActionAttempt::Lagging(why) => {
                 let since = *lagging_since.get_or_insert(world.elapsed());
                 if world.elapsed().saturating_sub(since) >= catch_up::TIMEOUT {
-                    let timeout = seconds(catch_up::TIMEOUT.as_secs());
-                    return Err(StepOutcome::TimedOut(format!(
-                        "replicas did not catch up within {timeout}: {why}"
-                    )));
+                    return Err(catch_up::timed_out(&why));
                 }
                 if reported_at.is_none_or(|at| world.elapsed() >= at + POLL_INTERVAL) {
                     reported_at = Some(world.elapsed());
-                    report(StepEventKind::waiting(why));
+                    context.report(StepEventKind::waiting(why));
                 }
                 unmet_since = None;
-                sleep_renewing_lease(world, lock_guard, context.stop, catch_up::POLL_INTERVAL)
-                    .await?;
+                context.sleep(catch_up::POLL_INTERVAL).await?;
             }
             ActionAttempt::PreconditionUnmet(why) => {
                 replicas = CatchUp::default();
@@ -75,8 +69,8 @@ pub(super) async fn act_with_retries(
                 if world.elapsed().saturating_sub(since) >= RECHECK_TIMEOUT {
                     return Err(StepOutcome::Stale(why));
                 }
-                report(StepEventKind::waiting(why));
-                sleep_renewing_lease(world, lock_guard, context.stop, POLL_INTERVAL).await?;
+                context.report(StepEventKind::waiting(why));
+                context.sleep(POLL_INTERVAL).await?;
             }
             ActionAttempt::Busy(why) => {
                 let since = *busy_since.get_or_insert(world.elapsed());
@@ -86,8 +80,13 @@ pub(super) async fn act_with_retries(
                 }
                 let next = format!("retrying in {}", seconds(backoff.as_secs()));
                 let why = vec![why, next];
-                report(StepEventKind::Waiting { done: 0, total: 0, counts: Vec::new(), why });
-                sleep_renewing_lease(world, lock_guard, context.stop, backoff).await?;
+                context.report(StepEventKind::Waiting {
+                    done: 0,
+                    total: 0,
+                    counts: Vec::new(),
+                    why,
+                });
+                context.sleep(backoff).await?;
                 (unmet_since, lagging_since, backoff) = (None, None, BACKOFF_MAX.min(backoff * 2));
                 replicas = CatchUp::default();
             }
@@ -113,27 +112,27 @@ pub(super) enum ActionAttempt {
 
 async fn act(
     context: &StepContext<'_>,
-    (id, step): (&StepId, &Step),
+    id: &StepId,
+    step: &Step,
     replicas: &mut CatchUp,
     comparisons: &Comparisons,
-    report: &impl Fn(StepEventKind),
 ) -> Result<ActionAttempt, StepOutcome> {
-    let fence = context.guards.filter(|_| step.action.object().is_some());
+    let fence = context.lock.filter(|_| step.action.object().is_some());
     // Take the permit before observing, so that no other step writes between the check and the action.
     let permit = match fence {
-        Some((lock_guard, _)) => Some(lock_guard.write_permit().await),
+        Some(lock_guard) => Some(lock_guard.write_permit().await),
         None => None,
     };
     let mut action = Cow::Borrowed(&step.action);
     if !step.expects.is_empty() {
         let observed = context.world.observe(&expect::scope(step, context.plan)).await?;
-        if let Some((_, cluster_ids)) = context.guards
+        if let Some(cluster_ids) = context.cluster_ids
             && cluster_ids.compare(&observed)?
         {
             // Saving the inventory needs the permit too, and the observation is out of date afterwards.
             drop(permit);
             cluster_ids.verify_and_save(&observed).await?;
-            return Box::pin(act(context, (id, step), replicas, comparisons, report)).await;
+            return Box::pin(act(context, id, step, replicas, comparisons)).await;
         }
         // An earlier apply or an operator has already started the removal.
         if rollback::is_removal_started(&step.until, &observed) {
@@ -162,7 +161,7 @@ async fn act(
         }
         action = resolve_member_ids(&step.action, &observed)?;
     }
-    let action = match fence {
+    let action = match fence.zip(context.cluster_ids) {
         Some((lock_guard, cluster_ids)) => {
             lock_guard.begin(id).await?;
             cluster_ids.pin(&action)
@@ -174,7 +173,7 @@ async fn act(
         Action::Execute { member, statement, .. } if statement.needs_response() => {
             let activity = format!("{} is running the statement", member.name);
             let timeout = Duration::from_secs(step.timeout_seconds);
-            Box::pin(LongRequest { context, activity, timeout }.wait(response, report)).await?
+            Box::pin(wait_loop::watch(context, &activity, timeout, response)).await?
         }
         _ => response.await,
     };
@@ -182,7 +181,7 @@ async fn act(
         performed,
         Err(WriteError::Stale(_) | WriteError::Denied(_) | WriteError::Busy(_))
     );
-    if let (Some((lock_guard, _)), true) = (context.guards, not_done) {
+    if not_done && let Some(lock_guard) = context.lock {
         lock_guard.finish(id).await;
     }
     drop(permit);

@@ -9,18 +9,17 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::task::unconstrained;
-use tsinfra_model::plan::step::StepId;
 
-use super::outcome::StepResult;
+use super::step::StepEnd;
 
 /// The maximum number of steps that have started but are not waiting yet. The number is limited because these steps write one at
 /// a time, and still perform their actions after another step has failed.
 const ACTING_MAX: usize = 16;
 
-type StepFuture<'a> = LocalBoxFuture<'a, (StepId, StepResult)>;
+type StepFuture<'a> = LocalBoxFuture<'a, StepEnd<'a>>;
 
 enum AfterActing<'a> {
-    Ended((StepId, StepResult)),
+    Ended(StepEnd<'a>),
     Waiting(StepFuture<'a>),
 }
 
@@ -40,7 +39,7 @@ impl<'a> RunningSteps<'a> {
     }
 
     /// Starts a step. The step receives a flag, which it sets when it begins to wait.
-    pub(super) fn start<F: Future<Output = (StepId, StepResult)> + 'a>(
+    pub(super) fn start<F: Future<Output = StepEnd<'a>> + 'a>(
         &mut self,
         step: impl FnOnce(Rc<Cell<bool>>) -> F,
     ) {
@@ -59,12 +58,12 @@ impl<'a> RunningSteps<'a> {
     }
 
     /// Waits for the next step to end and returns its result. Returns `None` if a step frees its slot by starting to wait.
-    pub(super) async fn next(&mut self) -> Option<(StepId, StepResult)> {
+    pub(super) async fn next(&mut self) -> Option<StepEnd<'a>> {
         poll_fn(|context| self.poll(context)).await
     }
 
     /// Polls steps that still have to write first, so that waiting steps read the cluster only once per batch of writes.
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<(StepId, StepResult)>> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<StepEnd<'a>>> {
         match self.acting.poll_next_unpin(context) {
             Poll::Ready(Some(AfterActing::Ended(end))) => Poll::Ready(Some(end)),
             Poll::Ready(Some(AfterActing::Waiting(task))) => {

@@ -58,7 +58,7 @@ pub(super) async fn cancel_drain(
         wording::seconds(STALL_TIMEOUT.as_secs())
     );
     let mut permit = None;
-    if let Some((lock_guard, _)) = context.guards {
+    if let Some(lock_guard) = context.lock {
         permit = Some(lock_guard.write_permit().await);
         if let Err(lost) = lock_guard.confirm().await {
             return Some(lost);

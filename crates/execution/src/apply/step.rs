@@ -1,14 +1,16 @@
 //! Runs one step: rechecks its preconditions, performs its action and waits for completion.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 
 use tsinfra_model::plan::step::{Action, StepId};
 
+use super::backup::{self, Handover};
+use super::completion::{self, WaitOutcome};
 use super::event::{StepEvent, StepEventKind};
 use super::outcome::{StepOutcome, StepResult};
+use super::retry;
 use super::step_context::StepContext;
-use super::wait_loop::{WaitOutcome, until};
-use super::{backup, retry};
 
 /// The maximum number of attempts to restart a pod that Kubernetes keeps re-creating from the old pod template.
 const ATTEMPTS_MAX: u32 = 10;
@@ -17,54 +19,64 @@ const ATTEMPTS_MAX: u32 = 10;
 /// attention.
 const ROLLBACKS_MAX: u32 = 3;
 
-pub(super) async fn run(
-    context: &StepContext<'_>,
-    backups: &backup::Sessions<'_>,
-    id: &StepId,
+/// A step that has ended, whether it completed or not.
+pub(super) struct StepEnd<'a> {
+    pub(super) id: &'a StepId,
+    pub(super) result: StepResult,
+    pub(super) handover: Option<Box<Handover<'a>>>,
+}
+
+/// Runs a step. `handover` is the output of the preceding step of a backup or a restore. Sets
+/// `is_waiting` once the step has to wait, so that another step can start.
+pub(super) async fn run<'a>(
+    context: StepContext<'a>,
+    id: &'a StepId,
+    mut handover: Option<Box<Handover<'a>>>,
+    is_waiting: &Cell<bool>,
     on_event: &dyn Fn(&StepEvent),
-) -> StepResult {
-    let world = context.world;
+) -> StepEnd<'a> {
+    let StepContext { world, plan, .. } = context;
     let report = |kind: StepEventKind| {
         if matches!(kind, StepEventKind::Waiting { .. }) {
-            context.is_waiting.set(true);
+            is_waiting.set(true);
         }
-        let event = StepEvent { at: world.elapsed(), step: id.clone(), kind };
-        on_event(&event);
+        on_event(&StepEvent { at: world.elapsed(), step: id.clone(), kind });
     };
+    let context = &StepContext { on_event: &report, ..context };
     let started_at = world.elapsed();
     report(StepEventKind::Started);
-    let outcome = match &context.plan.steps[id].action {
-        Action::Backup(action) => Box::pin(backup::run(context, backups, action, &report)).await,
-        _ => execute(context, id, &report).await,
+    let result = if let Action::Backup(action) = &plan.steps[id].action {
+        is_waiting.set(true);
+        Box::pin(backup::run(context, action, &mut handover)).await
+    } else {
+        execute(context, id, is_waiting).await
     };
-    if let (Some((lock_guard, _)), Ok(_)) = (context.guards, &outcome) {
-        lock_guard.finish(id).await;
-    }
-    match &outcome {
-        Ok(_) => report(StepEventKind::Done { took: world.elapsed().saturating_sub(started_at) }),
-        Err(other) => {
-            let (label, why) = other.describe();
+    match &result {
+        Ok(_) => {
+            if let Some(lock) = context.lock {
+                lock.finish(id).await;
+            }
+            report(StepEventKind::Done { took: world.elapsed().saturating_sub(started_at) });
+        }
+        Err(outcome) => {
+            let (label, why) = outcome.describe();
             report(StepEventKind::Failed { label, why: why.to_owned() });
         }
     }
-    outcome
+    StepEnd { id, result, handover }
 }
 
 /// Runs a step's action and waits for completion. Retries if a pod comes back with the old template or the database rolls back.
-async fn execute(
-    context: &StepContext<'_>,
-    id: &StepId,
-    report: &impl Fn(StepEventKind),
-) -> StepResult {
+async fn execute(context: &StepContext<'_>, id: &StepId, is_waiting: &Cell<bool>) -> StepResult {
     let mut step = Cow::Borrowed(&context.plan.steps[id]);
     let (started_at, mut rollbacks) = (context.world.timestamp(), 0);
     for _ in 0..ATTEMPTS_MAX {
-        let attempt = retry::act_with_retries(context, id, &step, report).await?;
-        context.is_waiting.set(true);
-        match until(context, (&step, &started_at), attempt, report).await? {
+        let attempt = retry::act_with_retries(context, id, &step).await?;
+        is_waiting.set(true);
+        match completion::wait_for(context, &step, &started_at, attempt).await? {
             WaitOutcome::Done(output) => return Ok(output),
             WaitOutcome::Repeat { uid, why } => {
-                report(StepEventKind::waiting(why));
+                context.report(StepEventKind::waiting(why));
                 step = Cow::Owned(step.with_pod_uid(&uid));
             }
             // This step only waits; it has no statement to retry.
@@ -78,7 +90,7 @@ async fn execute(
                         "{why} (giving up after {rollbacks} attempts)"
                     )));
                 }
-                report(StepEventKind::waiting(format!("{why}; retrying")));
+                context.report(StepEventKind::waiting(format!("{why}; retrying")));
             }
         }
     }

@@ -9,7 +9,7 @@ use db_engine::backup::fingerprint::StableFingerprint;
 use db_engine::backup::{Definition, Definitions, TimeRange, ranges};
 use db_engine::engine::host;
 use futures_util::future::{try_join, try_join_all};
-use tsinfra_model::backup::catalog::{BackupSeries, BackupSummary, SnapshotKind};
+use tsinfra_model::backup::catalog::{BackupSeries, BackupSummary, Catalog, SnapshotKind};
 use tsinfra_model::backup::manifest::{
     BackupManifest, MANIFEST_FORMAT, MemberFiles, RangeFingerprint,
 };
@@ -17,25 +17,28 @@ use tsinfra_model::backup::restic;
 use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::backup::worker::WorkerCommand;
 
-use super::session::{BackupDraft, TaskRun, Worker, failed, out_of_order};
+use super::task_run::{PendingBackup, TaskRun, failed, out_of_order};
 use super::{databases, jobs, repository};
 use crate::apply::outcome::StepOutcome;
 
 /// The range that stands for the rows without a timestamp.
 const TIMELESS: TimeRange = TimeRange { start: 0, end: 0 };
 
-pub(super) async fn survey(run: TaskRun<'_>, name: &str) -> Result<(), StepOutcome> {
+pub(super) async fn survey(
+    run: TaskRun<'_>,
+    catalog: &Catalog,
+    name: &str,
+) -> Result<PendingBackup, StepOutcome> {
     let (plan, scope) = (run.context.plan, &run.action.database);
-    let (topology, _) = run.watch("checking the members", databases::observe(run)).await?;
-    let (series, time) = (BackupSeries::new(&plan.stack, name, &topology.cluster_id), run.now());
+    let (topology, _) = databases::observe(run).await?;
+    let series = BackupSeries::new(&plan.stack, name, &topology.cluster_id);
+    let time = run.context.world.now();
     let id = series.backup_id(time);
-    if repository::catalog(run)?.manifest(&id).is_some() {
+    if catalog.manifest(&id).is_some() {
         return Err(failed(format!("backup {id} already exists. Check this computer's clock")));
     }
-    let mut definitions = run.watch("reading the definitions", databases::definitions(run)).await?;
-    definitions
-        .omitted
-        .extend(databases::engine(run)?.omissions().iter().map(|it| (*it).to_owned()));
+    let mut definitions = databases::watch_definitions(run).await?;
+    definitions.omitted.extend(run.engine()?.omissions().iter().map(|it| (*it).to_owned()));
     let mut before = BTreeMap::new();
     for database in &definitions.databases {
         let read = async {
@@ -66,65 +69,61 @@ pub(super) async fn survey(run: TaskRun<'_>, name: &str) -> Result<(), StepOutco
         fingerprints: BTreeMap::new(),
         has_every_replica: false,
     };
-    run.session.draft.replace(Some(BackupDraft { manifest, before }));
-    Ok(())
+    Ok(PendingBackup { manifest, before })
 }
 
-pub(super) async fn upload(run: TaskRun<'_>) -> Result<(), StepOutcome> {
-    let mut draft = run.session.draft.borrow().clone().ok_or_else(out_of_order)?;
-    let (manifest, workers) = (&draft.manifest, run.session.workers.borrow().clone());
-    let uploads = manifest
-        .members
-        .iter()
-        .map(|(address, files)| upload_member(run, &workers, manifest, (address, files)));
-    let rows =
-        async { Ok((compare_with_before(run, &draft).await?, databases::definitions(run).await?)) };
+/// Uploads the exported files, and returns the complete manifest.
+pub(super) async fn upload(
+    run: TaskRun<'_>,
+    backup: PendingBackup,
+) -> Result<BackupManifest, StepOutcome> {
+    let BackupManifest { members, backup: summary, .. } = &backup.manifest;
+    let uploads =
+        members.iter().map(|(address, files)| upload_member(run, summary, address, files));
+    let rows = async {
+        Ok((compare_with_before(run, &backup).await?, databases::definitions(run).await?))
+    };
     let (members, (fingerprints, later)) =
         run.watch("uploading", try_join(try_join_all(uploads), rows)).await?;
-    let manifest = &mut draft.manifest;
-    (manifest.members, manifest.fingerprints) = (members.into_iter().collect(), fingerprints);
+    let mut manifest =
+        BackupManifest { members: members.into_iter().collect(), fingerprints, ..backup.manifest };
     update_statements(&mut manifest.definitions, &later);
-    manifest.backup.bytes = manifest.members.values().map(|it| it.bytes).sum();
-    manifest.backup.values = manifest.counts().0 + manifest.counts().1;
-    run.session.draft.replace(Some(draft));
-    Ok(())
+    let (stable_values, changed_values) = manifest.counts();
+    manifest.backup.bytes = manifest.members.values().map(|files| files.bytes).sum();
+    manifest.backup.values = stable_values + changed_values;
+    Ok(manifest)
 }
 
 async fn upload_member(
     run: TaskRun<'_>,
-    workers: &[Worker],
-    manifest: &BackupManifest,
-    (address, files): (&String, &MemberFiles),
+    backup: &BackupSummary,
+    address: &str,
+    files: &MemberFiles,
 ) -> Result<(String, MemberFiles), StepOutcome> {
-    let worker =
-        workers.iter().find(|it| it.member.as_ref().is_some_and(|it| it.pod.name == host(address)));
+    let worker = run.worker_beside(host(address)).ok_or_else(out_of_order)?;
     // restic skips the files that are unchanged since the last snapshot of the same host and path.
-    let command = WorkerCommand::Upload {
-        host: address.clone(),
-        tags: manifest.backup.tags(SnapshotKind::Files),
-    };
-    let output = jobs::command(run, worker.ok_or_else(out_of_order)?, &command).await?;
+    let command =
+        WorkerCommand::Upload { host: address.to_owned(), tags: backup.tags(SnapshotKind::Files) };
+    let output = jobs::command(run, worker, &command).await?;
     let uploaded =
         restic::uploaded(&output).map_err(|why| failed(format!("{}: {why}", host(address))))?;
-    Ok((address.clone(), MemberFiles { units: files.units.clone(), ..uploaded }))
+    Ok((address.to_owned(), MemberFiles { units: files.units.clone(), ..uploaded }))
 }
 
 async fn compare_with_before(
     run: TaskRun<'_>,
-    draft: &BackupDraft,
+    backup: &PendingBackup,
 ) -> Result<BTreeMap<String, Vec<RangeFingerprint>>, StepOutcome> {
     let mut all = BTreeMap::new();
-    for database in &draft.manifest.definitions.databases {
+    for database in &backup.manifest.definitions.databases {
         let mut stable = Vec::new();
-        for (range, before) in draft.before.get(&database.name).into_iter().flatten() {
+        for (range, before) in backup.before.get(&database.name).into_iter().flatten() {
             let after = databases::fingerprint(run, database, *range).await?;
             // Queries hide expired rows, but the files may still have them.
-            let between = if ranges::has_expired_rows(database, *range, run.now()) {
-                continue;
-            } else {
-                StableFingerprint::between(before, &after)
-            };
-            stable.push(RangeFingerprint { range: *range, stable: between });
+            if !ranges::has_expired_rows(database, *range, run.context.world.now()) {
+                let between = StableFingerprint::between(before, &after);
+                stable.push(RangeFingerprint { range: *range, stable: between });
+            }
         }
         all.insert(database.name.clone(), stable);
     }
@@ -144,20 +143,13 @@ fn update_statements(definitions: &mut Definitions, later: &Definitions) {
     }
 }
 
-pub(super) async fn commit(run: TaskRun<'_>) -> Result<BackupResult, StepOutcome> {
-    let manifest = run
-        .session
-        .draft
-        .borrow()
-        .as_ref()
-        .map(|it| it.manifest.clone())
-        .ok_or_else(out_of_order)?;
-    repository::write(
-        run,
-        manifest.backup.tags(SnapshotKind::Manifest),
-        manifest.encode().map_err(failed)?,
-    )
-    .await?;
+pub(super) async fn commit(
+    run: TaskRun<'_>,
+    catalog: &mut Catalog,
+    manifest: BackupManifest,
+) -> Result<BackupResult, StepOutcome> {
+    let tags = manifest.backup.tags(SnapshotKind::Manifest);
+    catalog.snapshots.push(repository::write(run, tags, manifest.encode().map_err(failed)?).await?);
     Ok(BackupResult::Created {
         added_bytes: manifest.members.values().map(|it| it.added_bytes).sum(),
         changed_values: manifest.counts().1,

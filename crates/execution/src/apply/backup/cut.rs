@@ -8,26 +8,28 @@ use db_engine::engine::{Topology, host};
 use db_engine::replication::CatchUp;
 use futures_util::future::try_join_all;
 use tsinfra_model::backup::request::{DataOperation, DataRequest};
+use tsinfra_model::observed::ReadScope;
 use tsinfra_model::plan::step::{GroupSelection, GroupSelector};
-use tsinfra_model::wording::seconds;
 
-use super::session::{TaskRun, failed, out_of_order};
+use super::task_run::{PendingBackup, TaskRun, failed};
 use super::{databases, jobs};
 use crate::apply::catch_up;
 use crate::apply::outcome::StepOutcome;
+use crate::apply::wait_loop::{self, Polled};
 
-pub(super) async fn run(run: TaskRun<'_>, every_replica: bool) -> Result<(), StepOutcome> {
-    let draft = run.session.draft.borrow().as_ref().map(|it| it.manifest.definitions.clone());
-    let definitions = draft.ok_or_else(out_of_order)?;
+pub(super) async fn run(
+    run: TaskRun<'_>,
+    mut backup: PendingBackup,
+    every_replica: bool,
+) -> Result<PendingBackup, StepOutcome> {
+    let definitions = &backup.manifest.definitions;
     let units =
-        run.locked(async |run: TaskRun<'_>| export(run, &definitions, every_replica).await).await?;
-    if let Some(draft) = run.session.draft.borrow_mut().as_mut() {
-        draft.manifest.has_every_replica = every_replica;
-        for unit in units {
-            draft.manifest.members.entry(unit.member.clone()).or_default().units.push(unit);
-        }
+        run.locked(async |run: TaskRun<'_>| export(run, definitions, every_replica).await).await?;
+    backup.manifest.has_every_replica = every_replica;
+    for unit in units {
+        backup.manifest.members.entry(unit.member.clone()).or_default().units.push(unit);
     }
-    Ok(())
+    Ok(backup)
 }
 
 async fn export(
@@ -37,33 +39,25 @@ async fn export(
 ) -> Result<Vec<ExportUnit>, StepOutcome> {
     await_replicas(run).await?;
     let (topology, units) = read_units(run, definitions, every_replica).await?;
-    let workers = run.session.workers.borrow().clone();
+
     let mut by_member: BTreeMap<&str, Vec<ExportUnit>> = BTreeMap::new();
-    units
-        .iter()
-        .for_each(|unit| by_member.entry(host(&unit.member)).or_default().push(unit.clone()));
+    for unit in &units {
+        by_member.entry(host(&unit.member)).or_default().push(unit.clone());
+    }
     let mut exports = Vec::new();
     for (name, units) in by_member {
-        let worker =
-            workers.iter().find(|it| it.member.as_ref().is_some_and(|it| it.pod.name == name));
-        let worker = worker.ok_or_else(|| {
+        let worker = run.worker_beside(name).ok_or_else(|| {
             StepOutcome::Stale(format!("{name} has joined since the plan was made"))
         })?;
         exports.push((databases::member(worker, &topology)?, units));
     }
-    let first = databases::member(&jobs::first(run)?, &topology)?;
+    let first = databases::member(run.first_worker()?, &topology)?;
     databases::operate(run, "flushing", &first, DataOperation::BeforeExport).await?;
     let export = async |(member, units): &(_, Vec<ExportUnit>)| {
-        let request = DataRequest::Operate(
-            &run.action.database,
-            member,
-            DataOperation::Export(units, definitions),
-        );
-        run.context
-            .world
-            .access_data(&request)
-            .await
-            .map_err(|why| failed(format!("{}: {why}", member.pod.name)))
+        let operation = DataOperation::Export(units, definitions);
+        let request = DataRequest::Operate(&run.action.database, member, operation);
+        let response = run.context.world.access_data(&request).await;
+        response.map_err(|why| failed(format!("{}: {why}", member.pod.name)))
     };
     let exported = run.watch("exporting", try_join_all(exports.iter().map(export))).await;
     if exported == Err(StepOutcome::Interrupted) {
@@ -89,15 +83,11 @@ async fn read_units(
     definitions: &Definitions,
     every_replica: bool,
 ) -> Result<(Topology, Vec<ExportUnit>), StepOutcome> {
-    let (topology, observed) = run.watch("checking the members", databases::observe(run)).await?;
-    for before in run.session.workers.borrow().iter().filter_map(|it| it.member.as_ref()) {
-        if observed
-            .objects
-            .get(&before.pod)
-            .and_then(|live| jobs::process(&before.pod, live))
-            .as_ref()
-            != Some(before)
-        {
+    let (topology, observed) = databases::observe(run).await?;
+    for before in run.members() {
+        let now =
+            observed.objects.get(&before.pod).and_then(|live| jobs::process(&before.pod, live));
+        if now.as_ref() != Some(before) {
             return Err(failed(format!("{} restarted during the backup", before.pod.name)));
         }
     }
@@ -106,8 +96,7 @@ async fn read_units(
     if let Some(why) = topology.busy_reason().filter(|_| copies_files) {
         return Err(failed(format!("the data files are not stable: {why}")));
     }
-    let units =
-        databases::engine(run)?.units(&topology, definitions, every_replica).map_err(failed)?;
+    let units = run.engine()?.units(&topology, definitions, every_replica).map_err(failed)?;
     Ok((topology, units))
 }
 
@@ -115,22 +104,14 @@ async fn read_units(
 async fn await_replicas(run: TaskRun<'_>) -> Result<(), StepOutcome> {
     let all =
         GroupSelection { cluster: &run.action.database.cluster, selector: GroupSelector::All };
-    let (mut replicas, deadline) =
-        (CatchUp::default(), run.context.world.elapsed() + catch_up::TIMEOUT);
-    loop {
-        let (_, observed) = run.watch("checking the members", databases::observe(run)).await?;
-        let Some(why) =
-            catch_up::check_lag(run.context, Some(all), &observed, &mut replicas).await?
-        else {
-            return Ok(());
-        };
-        if run.context.world.elapsed() >= deadline {
-            let timeout = seconds(catch_up::TIMEOUT.as_secs());
-            return Err(StepOutcome::TimedOut(format!(
-                "replicas did not catch up within {timeout}: {why}"
-            )));
+    let mut replicas = CatchUp::default();
+    let poll = async |is_last| {
+        let (_, observed) = databases::observe(run).await?;
+        match catch_up::check_lag(run.context, Some(all), &observed, &mut replicas).await? {
+            None => Ok(Polled::Ready(())),
+            Some(why) if is_last => Err(catch_up::timed_out(&why)),
+            Some(why) => Ok(Polled::Pending { why, interval: catch_up::POLL_INTERVAL }),
         }
-        run.tick(&why).await?;
-        run.sleep(catch_up::POLL_INTERVAL).await;
-    }
+    };
+    wait_loop::until(run.context, catch_up::TIMEOUT, &ReadScope::default(), poll).await
 }

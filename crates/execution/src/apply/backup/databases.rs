@@ -1,35 +1,26 @@
 //! Typed access to the database of a backup or a restore.
 
-use db_engine::backup::{Backups, DatabaseDefinition, Definitions, Fingerprint, TimeRange};
-use db_engine::drivers::driver;
+use db_engine::backup::{DatabaseDefinition, Definitions, Fingerprint, TimeRange};
+
 use db_engine::engine::Topology;
 use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
 use tsinfra_model::observed::{DatabaseView, Observed, ReadScope};
 
-use super::session::{TaskRun, Worker, failed, out_of_order};
+use super::task_run::{TaskRun, Worker, failed, out_of_order};
 use crate::apply::outcome::StepOutcome;
-
-pub(super) fn engine(run: TaskRun<'_>) -> Result<&'static dyn Backups, StepOutcome> {
-    driver(run.action.database.engine).info().backups.ok_or_else(out_of_order)
-}
 
 /// Reads the database's topology, and the pods of the members that have a Job. Fails if a different database responds.
 pub(super) async fn observe(run: TaskRun<'_>) -> Result<(Topology, Observed), StepOutcome> {
+    run.watch("checking the members", read_members(run)).await
+}
+
+async fn read_members(run: TaskRun<'_>) -> Result<(Topology, Observed), StepOutcome> {
     let (scope, plan) = (&run.action.database, run.context.plan);
-    let gets = run
-        .session
-        .workers
-        .borrow()
-        .iter()
-        .filter_map(|it| Some(it.member.as_ref()?.pod.clone()))
-        .collect();
-    let observed = run
-        .context
-        .world
-        .observe(&ReadScope { gets, databases: vec![scope.clone()], ..ReadScope::default() })
-        .await?;
-    if let Some((_, ids)) = run.context.guards {
-        ids.verify_and_save(&observed).await?;
+    let gets = run.members().map(|member| member.pod.clone()).collect();
+    let reads = ReadScope { gets, databases: vec![scope.clone()], ..ReadScope::default() };
+    let observed = run.context.world.observe(&reads).await?;
+    if let Some(cluster_ids) = run.context.cluster_ids {
+        cluster_ids.verify_and_save(&observed).await?;
     }
     let topology = match observed.databases.get(&scope.cluster) {
         Some(DatabaseView::Available(topology)) => topology.clone(),
@@ -73,6 +64,10 @@ pub(super) async fn definitions(run: TaskRun<'_>) -> Result<Definitions, StepOut
     }
 }
 
+pub(super) async fn watch_definitions(run: TaskRun<'_>) -> Result<Definitions, StepOutcome> {
+    run.watch("reading the definitions", definitions(run)).await
+}
+
 pub(super) async fn time_bounds(
     run: TaskRun<'_>,
     database: &DatabaseDefinition,
@@ -101,7 +96,7 @@ pub(super) async fn operate(
     member: &MemberHandle,
     operation: DataOperation<'_>,
 ) -> Result<(), StepOutcome> {
-    run.lock.ok_or_else(out_of_order)?.confirm().await?;
+    run.context.lock.ok_or_else(out_of_order)?.confirm().await?;
     run.watch(what, request(run, DataRequest::Operate(&run.action.database, member, operation)))
         .await
         .map(drop)

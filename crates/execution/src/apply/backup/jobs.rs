@@ -1,15 +1,15 @@
 //! Starts and stops the Jobs that run restic, and runs commands in them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use db_engine::drivers::driver;
 use db_engine::engine::CommandOutput;
 use serde_json::Value;
 use tsinfra_model::backup::job::{
     LABEL_BACKUP, StagingVolume, {self},
 };
 use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
-use tsinfra_model::backup::task::JobPlacement;
+use tsinfra_model::backup::task::{BackupAction, JobPlacement};
 use tsinfra_model::backup::worker::WorkerCommand;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Observed, ReadScope};
@@ -17,9 +17,11 @@ use tsinfra_model::plan::actions::job::has_condition;
 use tsinfra_model::plan::step::Action;
 use tsinfra_model::wording::seconds;
 
-use super::session::{MemberProcess, TaskRun, Worker, failed, out_of_order};
+use super::task_run::{MemberProcess, TaskRun, Worker, failed, out_of_order};
+use crate::apply::heartbeats::Heartbeats;
 use crate::apply::outcome::StepOutcome;
 use crate::apply::step_progress::StepProgress;
+use crate::apply::wait_loop::{self, Polled};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -37,12 +39,13 @@ async fn observe(
     jobs: &[ObjectKey],
     others: &[ObjectKey],
 ) -> Result<Observed, StepOutcome> {
-    let (gets, events_in) = ([jobs, others].concat(), Some(run.action.database.namespace.clone()));
-    Ok(run
-        .context
-        .world
-        .observe(&ReadScope { gets, pods_of: jobs.to_vec(), events_in, ..ReadScope::default() })
-        .await?)
+    let scope = ReadScope {
+        gets: [jobs, others].concat(),
+        pods_of: jobs.to_vec(),
+        events_in: Some(run.action.database.namespace.clone()),
+        ..ReadScope::default()
+    };
+    Ok(run.context.world.observe(&scope).await?)
 }
 
 pub(super) fn process(pod: &ObjectKey, live: &LiveObject) -> Option<MemberProcess> {
@@ -54,68 +57,65 @@ pub(super) fn process(pod: &ObjectKey, live: &LiveObject) -> Option<MemberProces
     })
 }
 
-pub(super) async fn start(run: TaskRun<'_>, placement: &JobPlacement) -> Result<(), StepOutcome> {
-    let (stack, namespace, repository) =
-        (&run.context.plan.stack, &run.action.database.namespace, &run.action.repository);
+/// Creates the Jobs. Adds each Job to `workers` at once, so that it is deleted after a failure too.
+pub(super) async fn create_all(
+    run: TaskRun<'_>,
+    placement: &JobPlacement,
+    workers: &mut Vec<Worker>,
+) -> Result<(), StepOutcome> {
+    let BackupAction { database, repository, .. } = run.action;
+    let (stack, namespace) = (&run.context.plan.stack, &database.namespace);
     match placement {
         JobPlacement::Anywhere(spec) => {
-            let key = job::key(namespace, &format!("{}-repository", run.action.database.cluster));
+            let key = job::key(namespace, &format!("{}-repository", database.cluster));
             check_claims(run, &[], 1).await?;
             await_absence(run, &key).await?;
-            create(run, &key, job::for_repository(&key, stack, repository, spec), None).await?;
+            let manifest = job::for_repository(&key, stack, repository, spec);
+            workers.push(create(run, key, manifest, None).await?);
         }
         JobPlacement::Members(names) => {
-            let pods: Vec<ObjectKey> =
-                names.iter().map(|it| ObjectKey::namespaced(Kind::Pod, namespace, it)).collect();
+            let pods: Vec<ObjectKey> = names
+                .iter()
+                .map(|name| ObjectKey::namespaced(Kind::Pod, namespace, name))
+                .collect();
             for pod in &pods {
                 await_absence(run, &job::key(namespace, &pod.name)).await?;
             }
             let observed = observe(run, &[], &pods).await?;
-            let members = pods
-                .iter()
-                .map(|pod| find_member(run, &observed, pod))
-                .collect::<Result<Vec<_>, _>>()?;
-            let nodes: std::collections::BTreeSet<_> =
-                members.iter().map(|(live, ..)| live.as_pod().node_name()).collect();
-            check_claims(
-                run,
-                &members.iter().map(|(.., volume)| volume.claim.as_str()).collect::<Vec<_>>(),
-                nodes.len(),
-            )
-            .await?;
-            for (live, process, volume) in members {
+            let members = pods.iter().map(|pod| find_member(run, &observed, pod));
+            let members = members.collect::<Result<Vec<_>, _>>()?;
+            let nodes: BTreeSet<_> =
+                members.iter().map(|member| member.pod.as_pod().node_name()).collect();
+            let claims: Vec<&str> = members.iter().map(|member| &*member.volume.claim).collect();
+            check_claims(run, &claims, nodes.len()).await?;
+            for JobHost { pod, process, volume } in members {
                 let key = job::key(namespace, &process.pod.name);
-                create(
-                    run,
-                    &key,
-                    job::for_member(&key, stack, repository, (live, &volume)),
-                    Some(process),
-                )
-                .await?;
+                let manifest = job::for_member(&key, stack, repository, (pod, &volume));
+                workers.push(create(run, key, manifest, Some(process)).await?);
             }
         }
     }
-    await_pods(run).await
+    Ok(())
+}
+
+/// A running member beside which a Job can start.
+struct JobHost<'a> {
+    pod: &'a LiveObject,
+    process: MemberProcess,
+    volume: StagingVolume,
 }
 
 fn find_member<'a>(
     run: TaskRun<'_>,
     observed: &'a Observed,
-    pod: &ObjectKey,
-) -> Result<(&'a LiveObject, MemberProcess, StagingVolume), StepOutcome> {
-    let live = observed.objects.get(pod).and_then(|live| Some((live, process(pod, live)?)));
-    let (live, process) = live.ok_or_else(|| failed(format!("{} is not running", pod.name)))?;
-    let directory = driver(run.action.database.engine)
-        .info()
-        .backups
-        .ok_or_else(out_of_order)?
-        .staging_directory();
-    let volume = StagingVolume::find(&live.value, directory);
-    Ok((
-        live,
-        process,
-        volume.ok_or_else(|| failed(format!("{directory} is not on a PVC in {}", pod.name)))?,
-    ))
+    key: &ObjectKey,
+) -> Result<JobHost<'a>, StepOutcome> {
+    let running = observed.objects.get(key).and_then(|pod| Some((pod, process(key, pod)?)));
+    let (pod, process) = running.ok_or_else(|| failed(format!("{} is not running", key.name)))?;
+    let directory = run.engine()?.staging_directory();
+    let volume = StagingVolume::find(&pod.value, directory)
+        .ok_or_else(|| failed(format!("{directory} is not on a PVC in {}", key.name)))?;
+    Ok(JobHost { pod, process, volume })
 }
 
 /// Fails if the access modes of the PVCs would leave a Job's pod pending.
@@ -146,144 +146,112 @@ async fn check_claims(run: TaskRun<'_>, members: &[&str], nodes: usize) -> Resul
     }
 }
 
+/// Waits until the Job of another run has ended, and deletes that Job.
 async fn await_absence(run: TaskRun<'_>, key: &ObjectKey) -> Result<(), StepOutcome> {
-    let deadline = run.context.world.elapsed() + TAKEOVER_TIMEOUT;
-    loop {
+    let has_ended = |job: &LiveObject| {
+        has_condition(&job.value, "Complete") || has_condition(&job.value, "Failed")
+    };
+    let poll = async |is_last| {
         let observed = observe(run, std::slice::from_ref(key), &[]).await?;
         match observed.objects.get(key) {
-            None if observed.pods_of(key).next().is_none() => return Ok(()),
+            None if observed.pods_of(key).next().is_none() => return Ok(Polled::Ready(())),
             Some(live) if live.label(LABEL_BACKUP) != Some(&run.context.plan.stack) => {
                 return Err(failed(format!("{key} exists, and this stack did not create it")));
             }
-            Some(live)
-                if !live.is_terminating()
-                    && ["Complete", "Failed"].iter().any(|it| has_condition(&live.value, it)) =>
-            {
-                run.context
-                    .world
-                    .perform(&Action::delete(key.clone(), live.uid().to_owned()))
-                    .await?;
+            Some(live) if !live.is_terminating() && has_ended(live) => {
+                let delete = Action::delete(key.clone(), live.uid().to_owned());
+                run.context.world.perform(&delete).await?;
             }
             _ => {}
         }
-        if run.context.world.elapsed() >= deadline {
+        if is_last {
             return Err(failed(format!(
                 "another backup or restore is using {key}. Try again after it has finished"
             )));
         }
-        run.tick(&format!("waiting for {key}, which another run has started")).await?;
-        run.sleep(POLL_INTERVAL * 4).await;
-    }
+        let why = format!("waiting for {key}, which another run has started");
+        Ok(Polled::Pending { why, interval: POLL_INTERVAL * 4 })
+    };
+    wait_loop::until(run.context, TAKEOVER_TIMEOUT, &ReadScope::default(), poll).await
 }
 
 async fn create(
     run: TaskRun<'_>,
-    key: &ObjectKey,
+    job: ObjectKey,
     manifest: Value,
     member: Option<MemberProcess>,
-) -> Result<(), StepOutcome> {
-    run.context.world.perform(&Action::Create { object: key.clone(), manifest }).await?;
-    let observed = run
-        .context
-        .world
-        .observe(&ReadScope { gets: vec![key.clone()], ..ReadScope::default() })
-        .await?;
-    let uid = observed
-        .objects
-        .get(key)
-        .ok_or_else(|| failed(format!("{key} was deleted")))?
-        .uid()
-        .to_owned();
-    run.session.workers.borrow_mut().push(Worker { job: key.clone(), pod: None, uid, member });
-    Ok(())
+) -> Result<Worker, StepOutcome> {
+    let world = run.context.world;
+    world.perform(&Action::Create { object: job.clone(), manifest }).await?;
+    let scope = ReadScope { gets: vec![job.clone()], ..ReadScope::default() };
+    let observed = world.observe(&scope).await?;
+    let live = observed.objects.get(&job).ok_or_else(|| failed(format!("{job} was deleted")))?;
+    Ok(Worker { uid: live.uid().to_owned(), job, pod: None, member })
 }
 
-async fn await_pods(run: TaskRun<'_>) -> Result<(), StepOutcome> {
-    let deadline = run.context.world.elapsed() + START_TIMEOUT;
-    let jobs: Vec<ObjectKey> =
-        run.session.workers.borrow().iter().map(|it| it.job.clone()).collect();
-    loop {
+/// Waits until each Job has a running pod. A pod receives heartbeats as soon as it runs.
+pub(super) async fn await_pods(
+    run: TaskRun<'_>,
+    workers: &mut [Worker],
+    heartbeats: &Heartbeats,
+) -> Result<(), StepOutcome> {
+    let jobs: Vec<ObjectKey> = workers.iter().map(|worker| worker.job.clone()).collect();
+    let poll = async |_| {
         let observed = observe(run, &jobs, &[]).await?;
-        for worker in run.session.workers.borrow_mut().iter_mut() {
+        for worker in workers.iter_mut() {
             let running =
                 observed.pods_of(&worker.job).find(|(_, pod)| pod.as_pod().started_at().is_some());
             worker.pod = running.map(|(key, _)| key.clone());
         }
-        let Some(job) = run
-            .session
-            .workers
-            .borrow()
-            .iter()
-            .find(|it| it.pod.is_none())
-            .map(|it| it.job.clone())
-        else {
-            return Ok(());
+        heartbeats.pods.replace(workers.iter().filter_map(|worker| worker.pod.clone()).collect());
+        let Some(Worker { job, .. }) = workers.iter().find(|worker| worker.pod.is_none()) else {
+            return Ok(Polled::Ready(()));
         };
-        let why = match crate::apply::jobs::progress(&job, &observed) {
+        match crate::apply::jobs::progress(job, &observed) {
             StepProgress::Pending { why, .. } => {
-                why.into_iter().next().unwrap_or_else(|| format!("{job} has no pod yet"))
+                let why = why.into_iter().next().unwrap_or_else(|| format!("{job} has no pod yet"));
+                Ok(Polled::Pending { why, interval: POLL_INTERVAL })
             }
-            StepProgress::Failed(why) => return Err(failed(why)),
-            _ => return Err(failed(format!("{job} has ended"))),
-        };
-        if run.context.world.elapsed() >= deadline {
-            return Err(StepOutcome::TimedOut(format!(
-                "not done after {}: {why}",
-                seconds(START_TIMEOUT.as_secs())
-            )));
+            StepProgress::Failed(why) => Err(failed(why)),
+            _ => Err(failed(format!("{job} has ended"))),
         }
-        run.tick(&why).await?;
-        run.sleep(POLL_INTERVAL).await;
-    }
+    };
+    wait_loop::until(run.context, START_TIMEOUT, &ReadScope::default(), poll).await
 }
 
-/// Deletes the Jobs, and waits until their pods are gone. It also runs after Ctrl-C.
+/// Deletes the Jobs, and waits until their pods are gone.
 pub(super) async fn stop(run: TaskRun<'_>) -> Result<(), StepOutcome> {
-    let (world, workers) = (run.context.world, run.session.workers.take());
-    let jobs: Vec<ObjectKey> = workers.iter().map(|it| it.job.clone()).collect();
+    let world = run.context.world;
+    let jobs: Vec<ObjectKey> = run.workers.iter().map(|worker| worker.job.clone()).collect();
     let observed = observe(run, &jobs, &[]).await?;
-    for Worker { job, uid, member, .. } in workers {
-        let is_ours = observed.objects.get(&job).is_some_and(|live| live.uid() == uid);
+    for Worker { job, uid, member, .. } in run.workers {
+        let is_ours = observed.objects.get(job).is_some_and(|live| live.uid() == uid);
         let is_running = observed
-            .pods_of(&job)
+            .pods_of(job)
             .any(|(_, pod)| pod.as_pod().started_at().is_some() && !pod.is_terminating());
         // A killed Job has not removed its hard links, which keep compacted files on the disk. Another run's Job has.
-        if let Some(MemberProcess { pod, container, .. }) = member.filter(|_| !is_running) {
+        if !is_running && let Some(MemberProcess { pod, container, .. }) = member.clone() {
             let member = MemberHandle { pod, container, id: 0, version: String::new() };
-            let _ = world
-                .access_data(&DataRequest::Operate(
-                    &run.action.database,
-                    &member,
-                    DataOperation::Clean,
-                ))
-                .await;
+            let clean = DataRequest::Operate(&run.action.database, &member, DataOperation::Clean);
+            let _ = world.access_data(&clean).await;
         }
         if is_ours {
-            world.perform(&Action::delete(job, uid)).await?;
+            world.perform(&Action::delete(job.clone(), uid.clone())).await?;
         }
     }
-    let deadline = world.elapsed() + STOP_TIMEOUT;
-    loop {
+    let poll = async |is_last| {
         let observed = observe(run, &jobs, &[]).await?;
         let Some((pod, _)) = jobs.iter().find_map(|job| observed.pods_of(job).next()) else {
-            return Ok(());
+            return Ok(Polled::Ready(()));
         };
-        if world.elapsed() >= deadline {
-            return Err(StepOutcome::TimedOut(format!(
-                "{pod} has not stopped after {}",
-                seconds(STOP_TIMEOUT.as_secs())
-            )));
+        let why = format!("{pod} has not stopped");
+        if is_last {
+            let timeout = seconds(STOP_TIMEOUT.as_secs());
+            return Err(StepOutcome::TimedOut(format!("{why} after {timeout}")));
         }
-        if let Some(lock) = run.lock {
-            lock.renew().await?;
-        }
-        run.sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// The Job that runs the commands that need no particular member.
-pub(super) fn first(run: TaskRun<'_>) -> Result<Worker, StepOutcome> {
-    run.session.workers.borrow().first().cloned().ok_or_else(out_of_order)
+        Ok(Polled::Pending { why, interval: POLL_INTERVAL })
+    };
+    wait_loop::until(run.context, STOP_TIMEOUT, &ReadScope::default(), poll).await
 }
 
 /// Runs a command to its end, whatever its exit code.
@@ -308,29 +276,26 @@ pub(super) async fn command(
     worker: &Worker,
     command: &WorkerCommand,
 ) -> Result<String, StepOutcome> {
-    stdout(run, (worker, command), try_command(run, worker, command).await?).await
+    stdout(run, worker, command, try_command(run, worker, command).await?).await
 }
 
 /// Returns the output of a command, or explains its failure.
 pub(super) async fn stdout(
     run: TaskRun<'_>,
-    (worker, command): (&Worker, &WorkerCommand),
+    worker: &Worker,
+    command: &WorkerCommand,
     output: CommandOutput,
 ) -> Result<String, StepOutcome> {
     if output.exit_code == 0 {
         return Ok(output.stdout);
     }
-    Err(failed(
-        why_ended(run, worker)
-            .await
-            .unwrap_or_else(|| command.explain(&output, &run.action.repository)),
-    ))
+    let cause = why_ended(run, worker).await;
+    Err(failed(cause.unwrap_or_else(|| command.explain(&output, &run.action.repository))))
 }
 
 /// Puts the loss of a member or a Job before an error, because the loss also makes queries and other commands fail.
 pub(super) async fn with_cause(run: TaskRun<'_>, error: String) -> String {
-    let workers = run.session.workers.borrow().clone();
-    for worker in &workers {
+    for worker in run.workers {
         match why_ended(run, worker).await {
             Some(cause) if cause == error => break,
             Some(cause) => return format!("{cause}. The resulting error: {error}"),

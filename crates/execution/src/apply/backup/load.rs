@@ -3,6 +3,7 @@
 //! A mark on that member's volume records each loaded unit, so an interrupted restore continues with the same backup.
 
 use std::collections::BTreeSet;
+use tsinfra_model::backup::catalog::Catalog;
 
 use db_engine::backup::{DatabaseDefinition, Definition, Definitions, RestoreStage};
 use db_engine::cluster::version_numbers;
@@ -15,39 +16,50 @@ use tsinfra_model::k8s::fields::hex;
 use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
 use tsinfra_model::wording::summarize_names;
 
-use super::session::{RestoreProgress, TaskRun, failed, out_of_order};
-use super::{databases, jobs, repository};
+use super::task_run::{TaskRun, failed, out_of_order};
+use super::{databases, repository};
 use crate::apply::outcome::StepOutcome;
 
 /// The number of statements between two checks of the lock.
 const DEFINITIONS_PER_REQUEST: usize = 200;
 
+/// A restore whose backup is selected.
+pub(super) struct RestoreProgress {
+    pub(super) manifest: BackupManifest,
+    pub(super) part: Option<DatabaseRestore>,
+    pub(super) target: RestoreTarget,
+    /// The start of the names of this restore's marks.
+    pub(super) mark: String,
+    pub(super) not_restored: Vec<String>,
+}
+
 async fn marks(run: TaskRun<'_>) -> Result<BTreeSet<String>, StepOutcome> {
-    Ok(repository::command(run, "reading the progress", WorkerCommand::Marks)
-        .await?
-        .lines()
-        .map(str::to_owned)
-        .collect())
+    let output = repository::command(run, "reading the progress", WorkerCommand::Marks).await?;
+    Ok(output.lines().map(str::to_owned).collect())
+}
+
+/// Replaces all marks with `mark`, so that no unit of the backup counts as loaded.
+pub(super) async fn reset_marks(run: TaskRun<'_>, mark: &str) -> Result<(), StepOutcome> {
+    for command in [WorkerCommand::Unmark, WorkerCommand::Mark(mark.to_owned())] {
+        repository::command(run, "recording the progress", command).await?;
+    }
+    Ok(())
 }
 
 pub(super) async fn select(
     run: TaskRun<'_>,
+    catalog: &Catalog,
     source: &RestoreSource,
     part: Option<&DatabaseRestore>,
     target: RestoreTarget,
-) -> Result<(), StepOutcome> {
+) -> Result<RestoreProgress, StepOutcome> {
     let request = format!("{} {:?} {part:?}", source.repository.title(), source.made_by);
     let prefix = format!("{}.", &hex(&Sha256::digest(request))[..8]);
     let marks = if target == RestoreTarget::Resumed { marks(run).await? } else { BTreeSet::new() };
     let started =
         marks.iter().find_map(|it| it.strip_prefix(&prefix).filter(|id| !id.contains('.')));
-    let catalog = repository::catalog(run)?;
-    let backup = catalog
-        .select(&RestoreSource {
-            id: source.id.clone().or(started.map(str::to_owned)),
-            ..source.clone()
-        })
-        .map_err(failed)?;
+    let id = source.id.clone().or(started.map(str::to_owned));
+    let backup = catalog.select(&RestoreSource { id, ..source.clone() }).map_err(failed)?;
     if let Some(started) = started.filter(|it| *it != backup.id) {
         return Err(failed(format!(
             "an interrupted restore has loaded a part of backup {started}. Restore that backup, or delete what was loaded first"
@@ -55,7 +67,7 @@ pub(super) async fn select(
     }
     let snapshot = catalog.manifest(&backup.id).ok_or_else(out_of_order)?.to_owned();
     let read = WorkerCommand::Read { snapshot };
-    let text = repository::read(run, ("reading the manifest", &backup), read).await?;
+    let text = repository::read(run, "reading the manifest", &backup, read).await?;
     let manifest = BackupManifest::decode(&text).map_err(failed)?;
     // Without a mark, a database of this name is not the work of an interrupted restore. A new cluster has no other databases.
     let target = if target == RestoreTarget::Resumed && started.is_none() && part.is_some() {
@@ -65,20 +77,13 @@ pub(super) async fn select(
     };
     let mark = format!("{prefix}{}", backup.id);
     let manifest = BackupManifest { backup, ..manifest };
-    let restore = RestoreProgress {
-        manifest,
-        part: part.cloned(),
-        target,
-        mark: mark.clone(),
-        not_restored: Vec::new(),
-    };
+    let restore =
+        RestoreProgress { manifest, part: part.cloned(), target, mark, not_restored: Vec::new() };
     check(run, &restore).await?;
     if started.is_none() {
-        repository::command(run, "recording the progress", WorkerCommand::Unmark).await?;
-        repository::command(run, "recording the progress", WorkerCommand::Mark(mark)).await?;
+        reset_marks(run, &restore.mark).await?;
     }
-    run.session.restore.replace(Some(restore));
-    Ok(())
+    Ok(restore)
 }
 
 async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOutcome> {
@@ -91,7 +96,7 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
             engine.title()
         )));
     }
-    let (topology, _) = run.watch("checking the members", databases::observe(run)).await?;
+    let (topology, _) = databases::observe(run).await?;
     let series = |version: &str| Vec::from_iter(version_numbers(version).into_iter().take(2));
     if !topology.version.is_empty() && series(&topology.version) < series(&manifest.version) {
         return Err(failed(format!(
@@ -110,7 +115,7 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
             part.database
         )));
     }
-    let live = run.watch("reading the definitions", databases::definitions(run)).await?;
+    let live = databases::watch_definitions(run).await?;
     if *target == RestoreTarget::New && live.database(&part.target).is_some() {
         Err(failed(format!(
             "database `{}` exists. Use --as to restore the backup under a different name",
@@ -138,14 +143,16 @@ impl RestoreProgress {
 
 /// Returns the member that runs the statements and imports.
 pub(super) async fn loader(run: TaskRun<'_>) -> Result<MemberHandle, StepOutcome> {
-    let (topology, _) = run.watch("checking the members", databases::observe(run)).await?;
-    databases::member(&jobs::first(run)?, &topology)
+    let (topology, _) = databases::observe(run).await?;
+    databases::member(run.first_worker()?, &topology)
 }
 
-pub(super) async fn run(run: TaskRun<'_>) -> Result<(), StepOutcome> {
-    let mut restore = run.session.restore.take().ok_or_else(out_of_order)?;
+pub(super) async fn run(
+    run: TaskRun<'_>,
+    mut restore: RestoreProgress,
+) -> Result<RestoreProgress, StepOutcome> {
     let (member, marks) = (loader(run).await?, marks(run).await?);
-    let existing = run.watch("reading the definitions", databases::definitions(run)).await?;
+    let existing = databases::watch_definitions(run).await?;
     let live = define(run, &member, &mut restore, RestoreStage::First, existing.clone()).await?;
     let live = define(run, &member, &mut restore, RestoreStage::BeforeRows, live).await?;
     let selected = restore.databases();
@@ -176,32 +183,22 @@ pub(super) async fn run(run: TaskRun<'_>) -> Result<(), StepOutcome> {
             snapshot: files.snapshot.clone(),
             directory: unit.directory.clone(),
         };
-        repository::read(run, (&format!("downloading {what}"), &restore.manifest.backup), download)
-            .await?;
-        databases::operate(
-            run,
-            &format!("loading {what}"),
-            &member,
-            DataOperation::Import(unit, target),
-        )
-        .await?;
+        let backup = &restore.manifest.backup;
+        repository::read(run, &format!("downloading {what}"), backup, download).await?;
+        let import = DataOperation::Import(unit, target);
+        databases::operate(run, &format!("loading {what}"), &member, import).await?;
         repository::command(run, "recording the progress", WorkerCommand::Mark(mark)).await?;
     }
-    let live = run.watch("reading the definitions", databases::definitions(run)).await?;
+    let live = databases::watch_definitions(run).await?;
     for (_, wanted) in selected.iter().filter(|_| restore.target != RestoreTarget::Existing) {
         if let Some(found) = live.database(&wanted.name) {
-            databases::operate(
-                run,
-                "dropping deleted tables and columns",
-                &member,
-                DataOperation::DropExtras { wanted, found },
-            )
-            .await?;
+            let operation = DataOperation::DropExtras { wanted, found };
+            databases::operate(run, "dropping deleted tables and columns", &member, operation)
+                .await?;
         }
     }
     define(run, &member, &mut restore, RestoreStage::AfterRows, live).await?;
-    run.session.restore.replace(Some(restore));
-    Ok(())
+    Ok(restore)
 }
 
 /// Creates the definitions of one stage that `live` lacks, and checks that they exist. Returns the definitions afterwards.
@@ -254,7 +251,7 @@ pub(super) async fn define(
             result => accepted.push(result.map(|()| definition.clone())?),
         }
     }
-    let live = run.watch("reading the definitions", databases::definitions(run)).await?;
+    let live = databases::watch_definitions(run).await?;
     for wanted in selected.iter().filter(|_| restore.target != RestoreTarget::Existing) {
         if let Some(definition) = missing_in(wanted, &live, stage).first() {
             return Err(failed(format!(

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
 use tsinfra_model::backup::catalog::{
-    BackupSummary, Catalog, FOUND, ResticSnapshot, SnapshotKind, Verification,
+    BackupSeries, BackupSummary, Catalog, FOUND, ResticSnapshot, SnapshotKind, Verification,
 };
 use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::backup::worker::{NO_REPOSITORY, WorkerCommand, is_damage};
@@ -14,7 +14,7 @@ use tsinfra_model::observed::{LiveObject, ReadScope};
 use tsinfra_model::stack::{RestoreSource, Retention};
 
 use super::jobs;
-use super::session::{TaskRun, failed, out_of_order};
+use super::task_run::{TaskRun, failed};
 use crate::apply::outcome::StepOutcome;
 
 /// The most snapshots that one command deletes. Its arguments are part of a URL.
@@ -29,16 +29,15 @@ pub(super) async fn command(
     what: &str,
     command: WorkerCommand,
 ) -> Result<String, StepOutcome> {
-    run.watch(what, jobs::command(run, &jobs::first(run)?, &command)).await
+    run.watch(what, jobs::command(run, run.first_worker()?, &command)).await
 }
 
-pub(super) async fn open(run: TaskRun<'_>, create: bool) -> Result<(), StepOutcome> {
-    let (what, open) = ("opening the repository", WorkerCommand::Open { create: false });
-    let workers = run.session.workers.borrow().clone();
+/// Opens the repository in each Job, and returns its catalog.
+pub(super) async fn open(run: TaskRun<'_>, create: bool) -> Result<Catalog, StepOutcome> {
+    let open = WorkerCommand::Open { create: false };
     // Each Job can remove only the locks that its own predecessor has left.
-    let outputs = run
-        .watch(what, try_join_all(workers.iter().map(|it| jobs::try_command(run, it, &open))))
-        .await?;
+    let commands = run.workers.iter().map(|worker| jobs::try_command(run, worker, &open));
+    let outputs = run.watch("opening the repository", try_join_all(commands)).await?;
     match outputs.iter().find(|it| it.exit_code != 0) {
         // Concurrent `restic init` commands all succeed, and leave a repository that cannot be opened.
         Some(output) if output.exit_code == NO_REPOSITORY && create => {
@@ -50,56 +49,40 @@ pub(super) async fn open(run: TaskRun<'_>, create: bool) -> Result<(), StepOutco
         Some(output) => return Err(failed(open.explain(output, &run.action.repository))),
         None => {}
     }
-    refresh(run).await.map(drop)
+    list(run).await
 }
 
-async fn refresh(run: TaskRun<'_>) -> Result<Catalog, StepOutcome> {
-    let catalog =
-        restic::catalog(&command(run, "listing the backups", WorkerCommand::Snapshots).await?)
-            .map_err(failed)?;
-    run.session.catalog.replace(Some(catalog.clone()));
-    Ok(catalog)
+async fn list(run: TaskRun<'_>) -> Result<Catalog, StepOutcome> {
+    let output = command(run, "listing the backups", WorkerCommand::Snapshots).await?;
+    restic::catalog(&output).map_err(failed)
 }
 
-pub(super) fn catalog(run: TaskRun<'_>) -> Result<Catalog, StepOutcome> {
-    run.session.catalog.borrow().clone().ok_or_else(out_of_order)
-}
-
-/// Stores a document as a snapshot, and adds the snapshot to the session's catalog.
+/// Stores a document as a snapshot.
 pub(super) async fn write(
     run: TaskRun<'_>,
     tags: Vec<String>,
     document: String,
-) -> Result<(), StepOutcome> {
-    let output = command(
-        run,
-        "writing to the repository",
-        WorkerCommand::Write { tags: tags.clone(), document },
-    )
-    .await?;
-    let snapshot = ResticSnapshot { id: restic::snapshot_id(&output).map_err(failed)?, tags };
-    run.session.catalog.borrow_mut().get_or_insert_default().snapshots.push(snapshot);
-    Ok(())
+) -> Result<ResticSnapshot, StepOutcome> {
+    let write = WorkerCommand::Write { tags: tags.clone(), document };
+    let output = command(run, "writing to the repository", write).await?;
+    Ok(ResticSnapshot { id: restic::snapshot_id(&output).map_err(failed)?, tags })
 }
 
 /// Deletes the `approved` backups that are still expired. A drill may have verified one of them since the plan was made.
 pub(super) async fn expire(
     run: TaskRun<'_>,
+    catalog: &mut Catalog,
+    series: &BackupSeries,
     approved: &BTreeSet<String>,
     keep: Retention,
 ) -> Result<Option<BackupResult>, StepOutcome> {
-    let series = run
-        .session
-        .draft
-        .borrow()
-        .as_ref()
-        .map(|it| it.manifest.backup.series.clone())
-        .ok_or_else(out_of_order)?;
-    let catalog = if approved.is_empty() { catalog(run)? } else { refresh(run).await? };
-    let backups: Vec<BackupSummary> =
-        catalog.backups().into_iter().filter(|it| it.series == series).collect();
+    if !approved.is_empty() {
+        *catalog = list(run).await?;
+    }
+    let mut backups = catalog.backups();
+    backups.retain(|backup| backup.series == *series);
     let ids = &retention::expired(&backups, keep) & approved;
-    let lists = catalog.snapshots_to_delete(&series, &ids, run.now());
+    let lists = catalog.snapshots_to_delete(series, &ids, run.context.world.now());
     if lists.iter().all(Vec::is_empty) {
         return Ok(None);
     }
@@ -107,9 +90,8 @@ pub(super) async fn expire(
         command(run, "deleting snapshots", WorkerCommand::Forget { snapshots: snapshots.to_vec() })
             .await?;
         // restic exits with 0 even if it could not delete a snapshot.
-        if let Some(left) =
-            refresh(run).await?.snapshots.iter().find(|it| snapshots.contains(&it.id))
-        {
+        *catalog = list(run).await?;
+        if let Some(left) = catalog.snapshots.iter().find(|it| snapshots.contains(&it.id)) {
             return Err(failed(format!(
                 "the store did not delete snapshot {}. Check that its keys permit deletion",
                 left.id
@@ -126,6 +108,7 @@ pub(super) async fn check(run: TaskRun<'_>) -> Result<(), StepOutcome> {
 
 pub(super) async fn record(
     run: TaskRun<'_>,
+    catalog: &mut Catalog,
     id: &str,
     restore_seconds: u64,
 ) -> Result<BackupResult, StepOutcome> {
@@ -134,19 +117,23 @@ pub(super) async fn record(
         made_by: None,
         id: Some(id.to_owned()),
     };
-    let backup = catalog(run)?.select(&source).map_err(failed)?;
+    let backup = catalog.select(&source).map_err(failed)?;
     let backup = BackupSummary {
-        verified: Some(Verification { time: run.now(), restore_seconds }),
+        verified: Some(Verification { time: run.context.world.now(), restore_seconds }),
         ..backup
     };
-    write(run, backup.tags(SnapshotKind::Drill), EMPTY_DOCUMENT.to_owned()).await?;
+    let tags = backup.tags(SnapshotKind::Drill);
+    catalog.snapshots.push(write(run, tags, EMPTY_DOCUMENT.to_owned()).await?);
     Ok(BackupResult::Verified { backup })
 }
 
 /// Cancels the verification of a backup that a restore has found damaged. The store may be read-only, so a failure is ignored.
 pub(super) async fn record_damage(run: TaskRun<'_>, backup: &BackupSummary) {
     if backup.verified.is_some() {
-        let tags = [backup.tags(SnapshotKind::Damage), vec![format!("{FOUND}={}", run.now())]];
+        let tags = [
+            backup.tags(SnapshotKind::Damage),
+            vec![format!("{FOUND}={}", run.context.world.now())],
+        ];
         let _ = write(run, tags.concat(), EMPTY_DOCUMENT.to_owned()).await;
     }
 }
@@ -154,27 +141,30 @@ pub(super) async fn record_damage(run: TaskRun<'_>, backup: &BackupSummary) {
 /// Runs a command that reads a part of `backup`, and returns its output.
 pub(super) async fn read(
     run: TaskRun<'_>,
-    (what, backup): (&str, &BackupSummary),
+    what: &str,
+    backup: &BackupSummary,
     command: WorkerCommand,
 ) -> Result<String, StepOutcome> {
-    let worker = jobs::first(run)?;
-    let output = run.watch(what, jobs::try_command(run, &worker, &command)).await?;
+    let worker = run.first_worker()?;
+    let output = run.watch(what, jobs::try_command(run, worker, &command)).await?;
     if is_damage(&output) {
         record_damage(run, backup).await;
     }
-    jobs::stdout(run, (&worker, &command), output).await
+    jobs::stdout(run, worker, &command, output).await
 }
 
-/// Copies the backups of `[backup.NAME]` from the session's catalog to the ConfigMap that plans read.
-pub(super) async fn save_catalog(run: TaskRun<'_>, name: Option<&str>) -> Result<(), StepOutcome> {
+/// Copies the backups of `[backup.NAME]` from the catalog to the ConfigMap that plans read.
+pub(super) async fn save_catalog(
+    run: TaskRun<'_>,
+    catalog: &Catalog,
+    name: &str,
+) -> Result<(), StepOutcome> {
     let (world, plan) = (run.context.world, run.context.plan);
-    let Some((name, catalog)) = name.zip(catalog(run).ok()) else { return Ok(()) };
+
     let mut backups = catalog.backups();
     backups.retain(|it| it.series.stack == plan.stack && it.series.name == name);
-    let (key, state) = (
-        cache::key(&plan.namespace, &plan.stack, name),
-        Inventory::key(&plan.namespace, &plan.stack),
-    );
+    let key = cache::key(&plan.namespace, &plan.stack, name);
+    let state = Inventory::key(&plan.namespace, &plan.stack);
     let observed = world
         .observe(&ReadScope { gets: vec![key.clone(), state.clone()], ..ReadScope::default() })
         .await?;

@@ -8,11 +8,13 @@ use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::manifest::RangeFingerprint;
 use tsinfra_model::backup::request::{DataOperation, MemberHandle};
 use tsinfra_model::backup::task::{BackupResult, RestoreTarget};
-use tsinfra_model::backup::worker::WorkerCommand;
+use tsinfra_model::observed::ReadScope;
 use tsinfra_model::stack::DatabaseRestore;
 
-use super::session::{RestoreProgress, TaskRun, failed, out_of_order};
+use super::load::RestoreProgress;
+use super::task_run::{TaskRun, failed};
 use super::{databases, load, repository};
+use crate::apply::lock_guard::pause;
 use crate::apply::outcome::StepOutcome;
 
 /// The most mismatches that an error lists.
@@ -21,10 +23,12 @@ const MISMATCHES_SHOWN: usize = 5;
 /// A mismatch is read again after this time, because a query may reach a replica that is still loading.
 const RECHECK_DELAY: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(run: TaskRun<'_>) -> Result<BackupResult, StepOutcome> {
-    let mut restore = run.session.restore.take().ok_or_else(out_of_order)?;
+pub(super) async fn run(
+    run: TaskRun<'_>,
+    mut restore: RestoreProgress,
+) -> Result<BackupResult, StepOutcome> {
     let member = load::loader(run).await?;
-    let live = run.watch("reading the definitions", databases::definitions(run)).await?;
+    let live = databases::watch_definitions(run).await?;
     let Comparison { mismatches, compared_values, skipped_values } =
         compare(run, &restore, &live).await?;
     if !mismatches.is_empty() {
@@ -32,13 +36,7 @@ pub(super) async fn run(run: TaskRun<'_>) -> Result<BackupResult, StepOutcome> {
             repository::record_damage(run, &restore.manifest.backup).await;
         }
         // The next run loads every unit again, from the same backup.
-        repository::command(run, "recording the progress", WorkerCommand::Unmark).await?;
-        repository::command(
-            run,
-            "recording the progress",
-            WorkerCommand::Mark(restore.mark.clone()),
-        )
-        .await?;
+        load::reset_marks(run, &restore.mark).await?;
         let more = mismatches.len().saturating_sub(MISMATCHES_SHOWN);
         let more = if more > 0 { format!("; and {more} more") } else { String::new() };
         let shown = mismatches[..mismatches.len().min(MISMATCHES_SHOWN)].join("; ");
@@ -88,19 +86,18 @@ async fn compare(
             restore.manifest.fingerprints.get(source).into_iter().flatten()
         {
             let read = async || {
-                Ok::<_, StepOutcome>(stable.mismatches(
-                    &run.watch(&what, databases::fingerprint(run, &database, *range)).await?,
-                    strictness,
-                ))
+                let found =
+                    run.watch(&what, databases::fingerprint(run, &database, *range)).await?;
+                Ok::<_, StepOutcome>(stable.mismatches(&found, strictness))
             };
             let mut mismatches = read().await?;
             if !mismatches.is_empty() && all.mismatches.is_empty() {
-                run.sleep(RECHECK_DELAY).await;
+                pause(run.context.world, &ReadScope::default(), RECHECK_DELAY).await;
                 mismatches = read().await?;
             }
             let (compared, changed) = stable.counts();
             all.skipped_values += changed;
-            if ranges::has_expired_rows(&database, *range, run.now()) {
+            if ranges::has_expired_rows(&database, *range, run.context.world.now()) {
                 all.skipped_values += compared;
                 continue;
             }
@@ -130,35 +127,20 @@ async fn trim(
 ) -> Result<u64, StepOutcome> {
     let ticks = |seconds: i64| seconds.saturating_mul(database.ticks_per_second);
     let (from, to) = (part.from.map_or(i64::MIN, ticks), part.to.map_or(i64::MAX, ticks));
-    let outside = async || {
-        let bounds =
-            run.watch("reading the time range", databases::time_bounds(run, database)).await?;
-        let sides = bounds.into_iter().flat_map(|it| {
-            [TimeRange { end: from.min(it.end), ..it }, TimeRange { start: to.max(it.start), ..it }]
-        });
-        Ok::<Vec<TimeRange>, StepOutcome>(sides.filter(|it| it.start < it.end).collect())
-    };
-    for range in outside().await? {
-        databases::operate(
-            run,
-            "deleting the rows outside the range",
-            member,
-            DataOperation::DeleteRows(database, range),
-        )
-        .await?;
-        if !run
-            .watch("reading the time range", databases::fingerprint(run, database, range))
-            .await?
-            .is_empty()
-        {
-            return Err(failed(format!(
-                "{} still has rows outside the requested range",
-                database.name
-            )));
+    let what = "reading the time range";
+    let read_bounds = || run.watch(what, databases::time_bounds(run, database));
+    let read_rows = |range| run.watch(what, databases::fingerprint(run, database, range));
+    let outside = read_bounds().await?.into_iter().flat_map(|all| {
+        [TimeRange { end: from.min(all.end), ..all }, TimeRange { start: to.max(all.start), ..all }]
+    });
+    for range in outside.filter(|range| range.start < range.end) {
+        let delete = DataOperation::DeleteRows(database, range);
+        databases::operate(run, "deleting the rows outside the range", member, delete).await?;
+        if !read_rows(range).await?.is_empty() {
+            let name = &database.name;
+            return Err(failed(format!("{name} still has rows outside the requested range")));
         }
     }
-    let bounds = run.watch("reading the time range", databases::time_bounds(run, database)).await?;
-    let Some(range) = bounds else { return Ok(0) };
-    let kept = run.watch("reading the time range", databases::fingerprint(run, database, range));
-    Ok(kept.await?.values().map(|it| it.count).sum())
+    let Some(range) = read_bounds().await? else { return Ok(0) };
+    Ok(read_rows(range).await?.values().map(|series| series.count).sum())
 }

@@ -18,10 +18,10 @@ use tsinfra_model::plan::step::{GroupSelector, Step};
 use tsinfra_model::wording::count;
 
 use crate::apply::event::StepEventKind;
-use crate::apply::lock_guard::long_request::LongRequest;
-use crate::apply::lock_guard::{POLL_INTERVAL, sleep_renewing_lease};
+use crate::apply::lock_guard::POLL_INTERVAL;
 use crate::apply::outcome::StepOutcome;
 use crate::apply::step_context::StepContext;
+use crate::apply::wait_loop;
 
 /// How often a round may fail before the step continues with a warning. A role of an earlier release lacks `pods/exec`, and a
 /// later database release may have a different file format. Neither may make a scale-in impossible.
@@ -93,7 +93,6 @@ impl Comparisons {
         &mut self,
         context: &StepContext<'_>,
         UncomparedGroups { cluster, groups }: UncomparedGroups,
-        report: &impl Fn(StepEventKind),
     ) -> Result<(), StepOutcome> {
         let database = context.plan.database(&cluster);
         let Some((database, engine)) =
@@ -105,12 +104,13 @@ impl Comparisons {
         for (id, group) in groups {
             let activity = format!("comparing the replicas of region {id}");
             if !self.running.contains_key(&id) {
-                report(StepEventKind::waiting(activity.clone()));
+                context.report(StepEventKind::waiting(activity.clone()));
             }
             let comparison = self.running.entry(id).or_default();
             let reader = RoundReader { context, database, engine };
-            let request = LongRequest { context, activity, timeout: ROUND_TIMEOUT };
-            let round = request.wait(reader.read(id, &group), report).await?;
+            let round =
+                wait_loop::watch(context, &activity, ROUND_TIMEOUT, reader.read(id, &group))
+                    .await?;
             match round.map(|round| comparison.add(round)) {
                 Ok(ComparisonVerdict::NeedsRound) => {}
                 Ok(ComparisonVerdict::NoGap) => drop(self.finished.insert(id)),
@@ -119,21 +119,14 @@ impl Comparisons {
                     let failures = self.failures.entry(id).or_default();
                     *failures += 1;
                     if *failures < FAILURES_MAX {
-                        let lock_guard = context.guards.map(|(lock_guard, _)| lock_guard);
-                        sleep_renewing_lease(
-                            context.world,
-                            lock_guard,
-                            context.stop,
-                            POLL_INTERVAL,
-                        )
-                        .await?;
+                        context.sleep(POLL_INTERVAL).await?;
                         continue;
                     }
                     self.finished.insert(id);
                     let why = format!(
                         "the replicas of region {id} were not compared, so an incomplete replica may be copied: {why}"
                     );
-                    report(StepEventKind::Warning { why });
+                    context.report(StepEventKind::Warning { why });
                 }
             }
         }

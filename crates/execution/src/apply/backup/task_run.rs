@@ -1,0 +1,120 @@
+//! The context of one running task of a backup or a restore.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use db_engine::backup::{Backups, Fingerprint, TimeRange};
+use db_engine::drivers::driver;
+use tsinfra_model::backup::manifest::BackupManifest;
+use tsinfra_model::backup::task::BackupAction;
+use tsinfra_model::k8s::object::ObjectKey;
+
+use crate::apply::lock_guard::{self, LockRequest};
+use crate::apply::outcome::{LockError, StepOutcome};
+use crate::apply::step_context::StepContext;
+use crate::apply::wait_loop;
+
+/// A Job that runs restic.
+pub(super) struct Worker {
+    pub(super) job: ObjectKey,
+    /// The Job's pod, once it is running.
+    pub(super) pod: Option<ObjectKey>,
+    pub(super) uid: String,
+    pub(super) member: Option<MemberProcess>,
+}
+
+/// A member's process when its Job started.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct MemberProcess {
+    pub(super) pod: ObjectKey,
+    pub(super) uid: String,
+    pub(super) container: String,
+    pub(super) started_at: String,
+}
+
+/// A backup whose files are not uploaded yet.
+pub(super) struct PendingBackup {
+    pub(super) manifest: BackupManifest,
+    /// The fingerprints from before the cut, by database.
+    pub(super) before: BTreeMap<String, Vec<(TimeRange, Fingerprint)>>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct TaskRun<'a> {
+    pub(super) context: &'a StepContext<'a>,
+    pub(super) action: &'a BackupAction,
+    pub(super) workers: &'a [Worker],
+}
+
+pub(super) fn failed(why: impl ToString) -> StepOutcome {
+    StepOutcome::Refused(why.to_string())
+}
+
+/// The error of a saved plan whose steps were edited.
+pub(super) fn out_of_order() -> StepOutcome {
+    failed("an earlier step of this backup or restore is missing from the plan")
+}
+
+impl<'a> TaskRun<'a> {
+    pub(super) fn engine(self) -> Result<&'static dyn Backups, StepOutcome> {
+        driver(self.action.database.engine).info().backups.ok_or_else(out_of_order)
+    }
+
+    /// Returns the Job that runs the commands that need no particular member.
+    pub(super) fn first_worker(self) -> Result<&'a Worker, StepOutcome> {
+        self.workers.first().ok_or_else(out_of_order)
+    }
+
+    pub(super) fn worker_beside(self, pod: &str) -> Option<&'a Worker> {
+        let is_named = |member: &MemberProcess| member.pod.name == pod;
+        self.workers.iter().find(|worker| worker.member.as_ref().is_some_and(is_named))
+    }
+
+    /// Returns the members that have a Job.
+    pub(super) fn members(self) -> impl Iterator<Item = &'a MemberProcess> {
+        self.workers.iter().filter_map(|worker| worker.member.as_ref())
+    }
+
+    /// Awaits `work`. The Jobs' deadline and the detection of stalled transfers limit the wait.
+    pub(super) async fn watch<T>(
+        self,
+        activity: &str,
+        work: impl Future<Output = Result<T, StepOutcome>>,
+    ) -> Result<T, StepOutcome> {
+        wait_loop::watch(self.context, activity, Duration::MAX, work).await?
+    }
+
+    /// Runs `work` with the stack lock. The lock is taken only for that time, unless the apply holds it anyway.
+    pub(super) async fn locked<T>(
+        self,
+        work: impl AsyncFnOnce(TaskRun<'_>) -> Result<T, StepOutcome>,
+    ) -> Result<T, StepOutcome> {
+        if self.context.lock.is_some() {
+            return work(self).await;
+        }
+        let StepContext { world, plan, stop, lock_request, .. } = *self.context;
+        let request = LockRequest { purpose: "backup".to_owned(), ..lock_request.clone() };
+        let acquire = async {
+            let lock =
+                lock_guard::acquire(world, &plan.namespace, &plan.stack, &request, stop, |_| ());
+            lock.await.map_err(not_locked)
+        };
+        let lock = self.watch("waiting for the stack lock", acquire).await?;
+        let context = &StepContext { lock: Some(&lock), ..*self.context };
+        let result = work(TaskRun { context, ..self }).await;
+        // A lock that was lost in the meantime has not kept other commands out.
+        let confirmed = lock.confirm().await;
+        lock.release().await;
+        result.and_then(|value| confirmed.map(|()| value))
+    }
+}
+
+fn not_locked(error: LockError) -> StepOutcome {
+    match error {
+        LockError::Taken(lock) => failed(format!(
+            "the stack is locked by {} (`{}`). To wait longer for the lock, increase --lock-timeout",
+            lock.holder, lock.purpose
+        )),
+        LockError::Failed(why) => failed(why),
+    }
+}
