@@ -8,3 +8,4 @@ pub mod views;
 pub mod traffic;
 pub mod scheduling;
 pub mod pod_patch;
+pub mod job;

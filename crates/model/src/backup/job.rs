@@ -3,6 +3,7 @@
 //! A Job has a fixed name, so only one backup or restore can use a member at a time. The Job has none of the stack's labels: it
 //! matches no Service, and an apply does not treat it as a leftover. It ends if tsinfra ends.
 
+use crate::k8s::job::JobBuilder;
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -90,43 +91,42 @@ pub fn for_repository(
         volumes
             .push(json!({ "name": "repository", "persistentVolumeClaim": { "claimName": claim } }));
     }
-    let mut spec = inherited.clone();
-    spec["restartPolicy"] = json!("Never");
-    spec["hostname"] = json!(job.name);
-    spec["automountServiceAccountToken"] = json!(false);
-    spec["enableServiceLinks"] = json!(false);
-    spec["volumes"] = json!(volumes);
-    spec["containers"] = json!([{
+    let mut pod = inherited.clone();
+    pod["hostname"] = json!(job.name);
+    pod["automountServiceAccountToken"] = json!(false);
+    pod["volumes"] = json!(volumes);
+    let container = json!({
         "name": CONTAINER,
         "image": repository.image,
         "command": ["sh", "-c", SCRIPT, CONTAINER, "serve"],
         "envFrom": [{ "secretRef": { "name": repository.secret, "optional": true } }],
-        "env": [variable("RESTIC_REPOSITORY", &repository.location), variable("OPTIONS", &options.join(" "))],
-        "resources": { "requests": { "cpu": "10m", "memory": "64Mi" }, "limits": { "cpu": "2", "memory": "2Gi" } },
-        "terminationMessagePolicy": "FallbackToLogsOnError",
-        "securityContext": {
-            "allowPrivilegeEscalation": false,
-            "readOnlyRootFilesystem": true,
-            "capabilities": { "drop": ["ALL"], "add": capabilities },
+        "env": [
+            variable("RESTIC_REPOSITORY", &repository.location),
+            variable("OPTIONS", &options.join(" ")),
+        ],
+        "resources": {
+            "requests": { "cpu": "10m", "memory": "64Mi" },
+            "limits": { "cpu": "2", "memory": "2Gi" },
         },
         "volumeMounts": mounts,
-    }]);
-    let metadata = json!({
-        "labels": { LABEL_BACKUP: stack, "sidecar.istio.io/inject": "false" },
-        "annotations": { ANNOTATION_CONTAINER: CONTAINER, "linkerd.io/inject": "disabled" },
     });
-    json!({
-        "apiVersion": Kind::Job.api_version(),
-        "kind": Kind::Job.as_str(),
-        "metadata": { "name": job.name, "namespace": job.namespace, "labels": { LABEL_BACKUP: stack } },
-        "spec": {
-            "backoffLimit": 0,
-            "activeDeadlineSeconds": DEADLINE_SECONDS,
-            // A finished pod would keep the member's PVC from being deleted.
-            "ttlSecondsAfterFinished": 10,
-            "template": { "metadata": metadata, "spec": spec },
-        },
-    })
+    let builder = JobBuilder {
+        labels: [(LABEL_BACKUP.to_owned(), stack.to_owned())].into(),
+        retries: 0,
+        deadline_seconds: DEADLINE_SECONDS,
+        // A finished pod would keep the member's PVC from being deleted.
+        ttl_seconds: Some(10),
+        suspend: None,
+        pull_secrets: Vec::new(),
+        capabilities: Some(capabilities),
+        pod,
+        container,
+    };
+    let namespace = job.namespace.as_deref().unwrap_or_default();
+    let mut manifest = builder.job(namespace, |_| job.name.clone());
+    manifest["spec"]["template"]["metadata"]["annotations"][ANNOTATION_CONTAINER] =
+        json!(CONTAINER);
+    manifest
 }
 
 /// Kubernetes expands `$(NAME)` in a value, and `$$` stands for `$`.

@@ -1,6 +1,7 @@
 //! Helper Jobs that check, create or wipe a node's directory before its local PersistentVolume is created.
 
 use std::collections::BTreeSet;
+use tsinfra_model::k8s::job::JobBuilder;
 
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -133,56 +134,38 @@ struct HelperTask<'a> {
 
 impl HelperTask<'_> {
     fn job(&self, stack: &Stack, tier: &Tier, directory: &NodeDirectory) -> (ObjectKey, Value) {
-        let mut manifest = self.manifest(stack, tier, directory);
-        let digest = Sha256::digest(format!("{manifest}{}", self.hash_salt).as_bytes());
-        let hash = hex(&digest);
-        let name =
-            names::job_name(self.task, &tier.name, &directory.node, NAME_MAX, &hash[..HASH_LENGTH]);
-        manifest["metadata"]["name"] = json!(name);
-        // An injected sidecar would keep the Job from completing. The opt-out does not affect the task, so the hash omits it.
-        let pod = &mut manifest["spec"]["template"]["metadata"];
-        pod["labels"]["sidecar.istio.io/inject"] = json!("false");
-        pod["annotations"]["linkerd.io/inject"] = json!("disabled");
+        let builder = JobBuilder {
+            labels: labels::for_helper(stack, &tier.name, self.task),
+            retries: RETRIES,
+            deadline_seconds: HELPER_DEADLINE_SECONDS,
+            ttl_seconds: Some(TTL_SECONDS),
+            suspend: Some(self.is_suspended),
+            pull_secrets: pull_secrets(stack, tier).into_iter().collect(),
+            capabilities: Some(self.capabilities),
+            pod: self.pod(stack, directory),
+            container: self.container(stack),
+        };
+        let mut name = String::new();
+        let manifest = builder.job(&stack.namespace, |manifest| {
+            let hash =
+                &hex(&Sha256::digest(format!("{manifest}{}", self.hash_salt)))[..HASH_LENGTH];
+            name = names::job_name(self.task, &tier.name, &directory.node, NAME_MAX, hash);
+            name.clone()
+        });
         (ObjectKey::namespaced(Kind::Job, &stack.namespace, name), manifest)
     }
 
-    fn manifest(&self, stack: &Stack, tier: &Tier, directory: &NodeDirectory) -> Value {
-        let labels = labels::for_helper(stack, &tier.name, self.task);
-        json!({
-            "apiVersion": Kind::Job.api_version(),
-            "kind": Kind::Job.as_str(),
-            "metadata": { "namespace": stack.namespace, "labels": labels },
-            "spec": {
-                "suspend": self.is_suspended,
-                "backoffLimit": RETRIES,
-                "activeDeadlineSeconds": HELPER_DEADLINE_SECONDS,
-                "ttlSecondsAfterFinished": TTL_SECONDS,
-                "template": {
-                    "metadata": { "labels": labels },
-                    "spec": self.pod(stack, tier, directory),
-                },
-            },
-        })
-    }
-
-    fn pod(&self, stack: &Stack, tier: &Tier, directory: &NodeDirectory) -> Value {
+    fn pod(&self, stack: &Stack, directory: &NodeDirectory) -> Value {
         let mut pod = json!({
-            "restartPolicy": "Never",
             "automountServiceAccountToken": false,
-            "enableServiceLinks": false,
             "nodeSelector": { LABEL_HOSTNAME: directory.node },
             // Taints keep workloads off a storage node, but must not block its preparation.
             "tolerations": [{ "operator": "Exists" }],
             "securityContext": Self::security(stack),
-            "containers": [self.container(stack)],
             "volumes": [
                 { "name": "directory", "hostPath": { "path": directory.path, "type": self.kind } },
             ],
         });
-        let secrets = pull_secrets(stack, tier);
-        if !secrets.is_empty() {
-            pod["imagePullSecrets"] = secrets.iter().map(|name| json!({ "name": name })).collect();
-        }
         if let Some(account) = &stack.helper_pod.service_account {
             pod["serviceAccountName"] = json!(account);
         }
@@ -213,12 +196,6 @@ impl HelperTask<'_> {
             "image": images::resolve(stack, &stack.helper_image),
             "command": ["sh", "-c", self.script, self.task, MOUNT_PATH, TERMINATION_LOG],
             "resources": { "requests": resources, "limits": resources },
-            "terminationMessagePolicy": "FallbackToLogsOnError",
-            "securityContext": {
-                "allowPrivilegeEscalation": false,
-                "readOnlyRootFilesystem": true,
-                "capabilities": { "drop": ["ALL"], "add": self.capabilities },
-            },
             "volumeMounts": [
                 { "name": "directory", "mountPath": MOUNT_PATH, "readOnly": self.is_read_only },
             ],

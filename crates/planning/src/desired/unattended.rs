@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tsinfra_model::inventory::compression;
 use tsinfra_model::k8s::fields::hex;
+use tsinfra_model::k8s::job::JobBuilder;
 use tsinfra_model::k8s::kinds::KindPhase;
 use tsinfra_model::k8s::object::{
     ANNOTATION_RELEASE, ANNOTATION_STACK_DIGEST, ANNOTATION_STORED_STACK, Kind, ObjectKey,
@@ -115,12 +116,9 @@ fn cron_job(
         "name": "tsinfra",
         "image": images::resolve(stack, &unattended.image),
         "args": ["unattended", "--name", stack.name, "--namespace", stack.namespace],
-        "resources": { "requests": { "cpu": "50m", "memory": "64Mi" }, "limits": { "cpu": "1", "memory": "1Gi" } },
-        "terminationMessagePolicy": "FallbackToLogsOnError",
-        "securityContext": {
-            "allowPrivilegeEscalation": false,
-            "readOnlyRootFilesystem": true,
-            "capabilities": { "drop": ["ALL"] },
+        "resources": {
+            "requests": { "cpu": "50m", "memory": "64Mi" },
+            "limits": { "cpu": "1", "memory": "1Gi" },
         },
     });
     if let Some(secret) = &unattended.notify_secret {
@@ -128,22 +126,18 @@ fn cron_job(
         let source = json!({ "secretKeyRef": { "name": secret, "key": "url", "optional": true } });
         container["env"] = json!([{ "name": WEBHOOK_VARIABLE, "valueFrom": source }]);
     }
-    let mut pod = json!({
-        "serviceAccountName": account,
-        "restartPolicy": "Never",
-        "enableServiceLinks": false,
-        "securityContext": { "runAsNonRoot": true, "seccompProfile": { "type": "RuntimeDefault" } },
-        "containers": [container],
-    });
-    if !unattended.pull_secrets.is_empty() {
-        pod["imagePullSecrets"] =
-            unattended.pull_secrets.iter().map(|name| json!({ "name": name })).collect();
-    }
-    // A sidecar would keep the Job from ending.
-    let metadata = json!({
-        "labels": { LABEL_UNATTENDED: stack.name, "sidecar.istio.io/inject": "false" },
-        "annotations": { "linkerd.io/inject": "disabled" },
-    });
+    let security = json!({ "runAsNonRoot": true, "seccompProfile": { "type": "RuntimeDefault" } });
+    let job = JobBuilder {
+        labels: [(LABEL_UNATTENDED.to_owned(), stack.name.clone())].into(),
+        retries: 0,
+        deadline_seconds: DEADLINE_SECONDS,
+        ttl_seconds: None,
+        suspend: None,
+        pull_secrets: unattended.pull_secrets.iter().map(String::as_str).collect(),
+        capabilities: None,
+        pod: json!({ "serviceAccountName": account, "securityContext": security }),
+        container,
+    };
     let packed = packed.map_or_else(|| compression::compress(&text), str::to_owned);
     let mut annotations = approval::annotations(stack, unattended);
     annotations.extend([
@@ -160,11 +154,7 @@ fn cron_job(
             "concurrencyPolicy": "Forbid",
             "successfulJobsHistoryLimit": 1,
             "failedJobsHistoryLimit": 1,
-            "jobTemplate": { "spec": {
-                "backoffLimit": 0,
-                "activeDeadlineSeconds": DEADLINE_SECONDS,
-                "template": { "metadata": metadata, "spec": pod },
-            } },
+            "jobTemplate": job.template(),
         },
     })
 }
