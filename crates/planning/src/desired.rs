@@ -3,11 +3,13 @@
 pub mod budgets;
 pub mod certificates;
 pub mod deferred;
-pub mod domain;
+
 pub mod seed;
 pub mod labels;
 pub mod members;
+mod model;
 pub mod naming;
+mod object;
 pub mod pending_restart;
 pub mod pod;
 pub mod preparation;
@@ -24,172 +26,15 @@ pub mod unattended;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::cluster::{Role, VolumeContent};
-use serde_json::{Value, json};
-use tsinfra_model::k8s::fields;
+use db_engine::cluster::Role;
+use serde_json::json;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::names::NameIndex;
-use tsinfra_model::observed::{DatabaseScope, LiveObject, Memo, Observed, foreign};
-use tsinfra_model::stack::{Cluster, Pool, Reclaim, Stack};
+use tsinfra_model::observed::{Observed, foreign};
+use tsinfra_model::stack::{Cluster, Pool, Stack};
 
-use crate::desired::storage::TierHosts;
-
-#[derive(Clone, Debug, PartialEq)]
-pub struct Desired {
-    /// The objects that must exist.
-    pub objects: BTreeMap<ObjectKey, DesiredObject>,
-    /// The StorageClass and the PersistentVolumes of each storage tier, by tier name.
-    pub tiers: BTreeMap<String, BTreeSet<ObjectKey>>,
-    /// The names of the clusters that use each storage tier, by tier name.
-    pub tier_users: BTreeMap<String, BTreeSet<String>>,
-    /// The nodes on which local tiers have directories.
-    pub hosts: TierHosts,
-    pub clusters: BTreeMap<String, DesiredCluster>,
-    /// The StorageClasses that must already exist, each with its expected reclaim policy and the tier that uses it.
-    pub foreign_classes: BTreeMap<String, (Reclaim, String)>,
-    /// The StatefulSets whose scale-in must wait for a later apply, each with the replica count that the stack requests.
-    pub deferred: BTreeMap<ObjectKey, u32>,
-    /// The UIDs of the pods that must restart to restore `spread`.
-    pub pods_to_move: BTreeSet<String>,
-    pub names: NameIndex,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub struct DesiredObject {
-    /// The manifest, with only the fields that tsinfra sets and no server defaults.
-    pub manifest: Value,
-    pub summary: String,
-    /// Whether the object exposes the database outside Kubernetes.
-    pub exposes: bool,
-    /// True if the live object was restored from a backup, and the state shows that the manifest has not changed since the last
-    /// apply. No field was then dropped from the manifest.
-    is_restored_as_applied: bool,
-    /// The fields of a pod template that tsinfra manages and that `pod.patch` would change.
-    pub patch_conflicts: Vec<String>,
-    /// The cached paths of the fields that differ from the live object. The manifest must not change once they are cached.
-    changed_fields: Memo<Vec<String>>,
-}
-
-impl DesiredObject {
-    fn new(manifest: Value, summary: String) -> Self {
-        Self {
-            manifest,
-            summary,
-            exposes: false,
-            patch_conflicts: Vec::new(),
-            is_restored_as_applied: false,
-            changed_fields: Memo::default(),
-        }
-    }
-
-    /// Returns the paths of the fields in which the live object differs from the manifest.
-    pub fn changed_fields(&self, live: &LiveObject) -> Vec<String> {
-        self.changed_fields.get_or_compute(live, || {
-            let (manifest, value) = (&self.manifest, &live.value);
-            if self.is_restored_as_applied && fields::mismatched_fields(manifest, value).is_empty()
-            {
-                return Vec::new();
-            }
-            fields::changed_fields(manifest, value, &live.own_fields(manifest))
-        })
-    }
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub struct DesiredCluster {
-    /// The pools in start order: control pools first, then by name.
-    pub pools: Vec<DesiredPool>,
-    pub database: DatabaseScope,
-    pub protect: bool,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub struct DesiredPool {
-    pub name: String,
-    pub role: Role,
-    /// True if the pool's first member bootstraps the cluster. Restarted without data, it would bootstrap a second cluster.
-    pub is_seed: bool,
-    pub stateful_set: ObjectKey,
-    /// The database's term for a member, such as `DataNode`.
-    pub title: &'static str,
-    /// The DNS names under which the pool's members register with the database.
-    pub addresses: BTreeSet<String>,
-    /// What each PVC of a member stores: data, then the write-ahead log if it has its own volume.
-    pub claims: Vec<VolumeContent>,
-    /// The time that one member may take to become ready, in seconds.
-    pub ready_within_seconds: u64,
-    pub tiers: BTreeSet<String>,
-    /// The objects that must exist before the pool's members start, apart from StorageClasses and PersistentVolumes.
-    pub dependencies: Vec<ObjectKey>,
-    pub names: NameIndex,
-}
-
-impl Desired {
-    /// Returns the cluster name, the cluster and the pool of a StatefulSet.
-    pub fn pool_of(&self, set: &ObjectKey) -> Option<(&str, &DesiredCluster, &DesiredPool)> {
-        self.names.possible_clusters(set).find_map(|name| {
-            let (name, cluster) = self.clusters.get_key_value(name)?;
-            let pool = cluster.pools.iter().find(|pool| pool.stateful_set == *set)?;
-            Some((name.as_str(), cluster, pool))
-        })
-    }
-
-    pub fn volumes_of<'a>(
-        &'a self,
-        tier: &str,
-    ) -> impl Iterator<Item = (&'a ObjectKey, &'a DesiredObject)> + use<'a> {
-        let volumes = self
-            .tiers
-            .get(tier)
-            .into_iter()
-            .flatten()
-            .filter(|key| key.kind == Kind::PersistentVolume);
-        volumes.filter_map(|key| self.objects.get_key_value(key))
-    }
-
-    pub fn is_seed_pool(&self, set: &ObjectKey) -> bool {
-        self.pool_of(set).is_some_and(|(_, _, pool)| pool.is_seed)
-    }
-}
-
-impl Desired {
-    /// True if a PVC belongs to a cluster in the stack, but to a member that the stack no longer includes: the ordinal is beyond
-    /// the pool's size, or the pool was removed.
-    pub fn is_surplus_claim(&self, claim: &ObjectKey, cluster: &str) -> bool {
-        let Some((set, ordinal)) = self.names.owner_of_claim(claim) else { return false };
-        let pool = self.pool_of(&set).map(|(_, _, pool)| pool);
-        self.clusters.contains_key(cluster) && pool.is_none_or(|pool| ordinal >= pool.replicas())
-    }
-}
-
-impl DesiredCluster {
-    pub fn seed_pool(&self) -> Option<&DesiredPool> {
-        self.pools.iter().find(|pool| pool.is_seed)
-    }
-
-    /// Returns the pools that share a quorum with `pool`, including `pool`. A cluster's control pools form one group, and all its
-    /// other pools form another.
-    pub fn quorum_peers<'a>(
-        &'a self,
-        pool: &DesiredPool,
-    ) -> impl Iterator<Item = &'a DesiredPool> + use<'a> {
-        let control = pool.role == Role::Control;
-        self.pools.iter().filter(move |peer| (peer.role == Role::Control) == control)
-    }
-}
-
-impl DesiredPool {
-    pub fn replicas(&self) -> u32 {
-        u32::try_from(self.addresses.len()).unwrap_or(u32::MAX)
-    }
-
-    /// Returns the PVCs of one member, starting with the data PVC.
-    pub fn claims_of(&self, ordinal: u32) -> impl Iterator<Item = ObjectKey> + use<'_> {
-        self.claims
-            .iter()
-            .map(move |content| self.names.claim(&self.stateful_set, *content, ordinal))
-    }
-}
+pub use self::model::{Desired, DesiredCluster, DesiredPool};
+pub use self::object::DesiredObject;
+use self::storage::TierHosts;
 
 /// Translates a stack into its desired objects. `observed` is needed for tiers that select nodes by label, and to
 /// preserve live values whose change would restart members needlessly.

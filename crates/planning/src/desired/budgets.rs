@@ -10,7 +10,9 @@ use tsinfra_model::names;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Cluster, Stack};
 
-use super::{Desired, DesiredObject, DesiredPool, labels};
+use super::labels;
+use super::model::{Desired, DesiredPool};
+use super::object::DesiredObject;
 
 /// Returns one PodDisruptionBudget for each kind of member that a cluster has: control, storage and compute.
 pub fn objects(

@@ -6,33 +6,23 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{
-    ANNOTATION_CERTIFICATES, ANNOTATION_NAMES, ANNOTATION_RENEWED, Kind, ObjectKey,
+    ANNOTATION_CERTIFICATES, ANNOTATION_NAMES, ANNOTATION_RENEWED, Kind, ObjectKey, annotation,
 };
 use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::observed::certificates::served::{
-    ANNOTATION_EXTRA_NAMES, ANNOTATION_PREVIOUS_EXPIRY,
+    ANNOTATION_EXPIRY, ANNOTATION_EXTRA_NAMES, ANNOTATION_FINGERPRINT, ANNOTATION_PREVIOUS_EXPIRY,
+    ANNOTATION_SECRET,
 };
 use tsinfra_model::observed::certificates::{
     ANNOTATION_SERVER_ONLY, {self},
 };
-use tsinfra_model::stack::addresses::certificate_secret_name;
-use tsinfra_model::stack::{Cluster, Stack, TlsSource};
+pub use tsinfra_model::stack::addresses::certificate_secret_name as name;
+use tsinfra_model::stack::{Cluster, Stack};
 
-use super::{DesiredObject, labels, members};
-
-/// Returns the key of a cluster's certificate Secret, or `None` if tsinfra issues no certificates for the cluster.
-pub fn key(stack: &Stack, cluster: &Cluster) -> Option<ObjectKey> {
-    let uses_certificates = mount::is_mutual(cluster) && !cluster.is_insecure
-        || matches!(cluster.tls, Some(TlsSource::Generated(_)));
-    uses_certificates
-        .then(|| ObjectKey::namespaced(Kind::Secret, &stack.namespace, name(&cluster.name)))
-}
-
-/// Returns the name of a cluster's certificate Secret, given the cluster's name before any rename.
-pub fn name(cluster: &str) -> String {
-    certificate_secret_name(cluster)
-}
+pub use self::mount::key;
+use super::object::DesiredObject;
+use super::{labels, members};
 
 /// Returns the manifest of a cluster's certificate Secret, without the certificates and private keys.
 pub fn object(
@@ -118,6 +108,37 @@ fn issue_for_members(
     let live = observed.objects.get(set).and_then(|live| template(&live.value));
     let existing = live.map(certificates::issue).filter(|existing| *existing >= renewed);
     Some(existing.unwrap_or(number))
+}
+
+/// Annotates a pod template with the certificate that its pods use. Members read certificates only at startup, so a different
+/// certificate must change the template.
+pub(super) fn annotate(
+    template: &mut Value,
+    stack: &Stack,
+    observed: &Observed,
+    (cluster, set): (&Cluster, &ObjectKey),
+) {
+    let Some(secret) = mount::mounted_key(stack, cluster) else { return };
+    let issue = issue_for_members(stack, observed, cluster, set);
+    let mut annotations = vec![
+        (ANNOTATION_CERTIFICATES, issue.map(|it| it.to_string())),
+        (ANNOTATION_EXTRA_NAMES, extra_names(cluster)),
+        (ANNOTATION_SECRET, (!mount::is_mutual(cluster)).then(|| secret.name.clone())),
+    ];
+    if let Some(Ok(supplied)) = observed.supplied_certificates.get(&secret) {
+        annotations.push((ANNOTATION_FINGERPRINT, Some(supplied.fingerprint.clone())));
+        annotations.push((ANNOTATION_EXPIRY, Some(supplied.expiry.to_string())));
+    } else if issue.is_none() {
+        // An unusable Secret is refused, and must not also appear as a change.
+        let live = observed.objects.get(set).and_then(|live| template(&live.value));
+        let kept = |name| (name, live.and_then(|it| annotation(it, name)).map(str::to_owned));
+        annotations.extend([ANNOTATION_FINGERPRINT, ANNOTATION_EXPIRY].map(kept));
+    }
+    for (name, value) in annotations {
+        if let Some(value) = value {
+            template["metadata"]["annotations"][name] = json!(value);
+        }
+    }
 }
 
 pub fn template(set: &Value) -> Option<&Value> {

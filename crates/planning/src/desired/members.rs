@@ -1,17 +1,19 @@
 //! The DNS addresses of a cluster's members, and the container settings that the database engine specifies for each pool.
 
-pub(super) mod durability;
 pub mod password;
 
+use db_engine::engine::Exporter;
 use std::collections::BTreeSet;
 
-use db_engine::cluster::{ClientProtocol, ClientSpec, ClusterSpec, PoolSpec, Role, ScaleOut};
+use db_engine::cluster::{
+    ClientProtocol, ClientSpec, ClusterSpec, Durability, PoolSpec, Role, ScaleOut,
+};
 use db_engine::drivers::driver;
 use db_engine::workload::{Port, Workload};
-use tsinfra_model::observed::DatabaseScope;
+use tsinfra_model::k8s::object::{LABEL_DOMAIN, LABEL_STACK, ObjectKey};
+use tsinfra_model::observed::{DatabaseScope, Observed, replication};
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 
-use super::services::metrics;
 use super::{certificates, labels, secret_settings};
 
 /// Returns the DNS suffix of a pool's members.
@@ -41,16 +43,20 @@ pub fn workload_for(spec: &ClusterSpec, stack: &Stack, cluster: &Cluster, pool: 
     }
 }
 
+/// Returns a pool's exporter if the stack enables `metrics`.
+pub(super) fn exporter(cluster: &Cluster, pool: &Pool) -> Option<Exporter> {
+    cluster.metrics.as_ref().and_then(|_| cluster.exporter(pool).ok())
+}
+
 pub fn pool_spec(stack: &Stack, cluster: &Cluster, pool: &Pool) -> PoolSpec {
+    let metrics = exporter(cluster, pool).into_iter().flat_map(|exporter| exporter.settings);
+    let metrics = metrics.map(|(name, value)| (name.to_owned(), value));
     PoolSpec {
         role: pool.role,
         domain: domain(stack, cluster, pool),
         memory_bytes: pool.memory.bytes(),
         cpu_milli: pool.cpu.milli(),
-        settings: metrics::settings(cluster, pool)
-            .into_iter()
-            .chain(pool.settings.clone())
-            .collect(),
+        settings: metrics.chain(pool.settings.clone()).collect(),
         separate_volumes: pool.separate_volumes.keys().copied().collect(),
     }
 }
@@ -159,4 +165,27 @@ pub fn default_ports(stack: &Stack, cluster: &Cluster) -> Vec<Port> {
         workload.client_ports.iter().filter_map(|name| port(&workload, name)).collect()
     };
     serving.map(ports).unwrap_or_default()
+}
+
+/// Returns whether a pool replicates synchronously or asynchronously: as the stack sets, or else as the pool or the cluster's
+/// other pools do now. `None` if the stack sets no mode and no existing pod template configures one.
+pub(super) fn durability(
+    stack: &Stack,
+    observed: &Observed,
+    cluster: &Cluster,
+    set: &ObjectKey,
+) -> Option<Durability> {
+    let inherited = || {
+        let own = observed.objects.get(set).map(|live| &live.value["spec"]["template"]);
+        let orphan = || observed.pods_of(set).next().map(|(_, pod)| &*pod.value);
+        let sibling = || {
+            let sets = observed
+                .sets_of(&cluster.name)
+                .filter(|(_, it)| it.label(LABEL_STACK) == Some(&stack.name));
+            let mut templates = sets.map(|(_, live)| &live.value["spec"]["template"]);
+            templates.find(|it| it["metadata"]["labels"][LABEL_DOMAIN] != Role::Control.as_str())
+        };
+        replication::durability(cluster.engine, own.or_else(orphan).or_else(sibling)?)
+    };
+    cluster.durability.or_else(inherited)
 }

@@ -6,6 +6,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use tsinfra_model::k8s::views::{ContainerView, PodView};
 
 use tsinfra_model::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, Kind, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK, LABEL_TIER,
@@ -18,8 +19,6 @@ use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::addresses::{RenameMap, ResourceAddress, object_name_for};
 use tsinfra_model::stack::nearest::nearest;
 use tsinfra_model::stack::{POOL_NAME_MAX, ResourceMove, Stack};
-
-use super::domain;
 
 /// The names of a stack's clusters, pools and tiers before and after a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -106,7 +105,7 @@ pub fn renames(stack: &Stack, observed: &Observed) -> Renames {
     }
     check_move_sources(stack, &existing, &declared, &mut renames);
     check_object_names(stack, observed.names(), &existing, &mut renames);
-    renames.domain = domain::from_members(&stack.with_original_names(&renames.current), observed)
+    renames.domain = registered_domain(&stack.with_original_names(&renames.current), observed)
         .filter(|domain| *domain != stack.cluster_domain);
     renames
 }
@@ -384,4 +383,41 @@ fn collect_names_from_labels(
         }
         _ => {}
     }
+}
+
+/// Returns the DNS cluster domain in the members' addresses, or `None` if no member's environment
+/// contains one. Members register their addresses at their first start, so the domain comes from the
+/// live objects rather than from the stack.
+fn registered_domain(stack: &Stack, observed: &Observed) -> Option<String> {
+    let domain = format!(".{}.svc.", stack.namespace);
+    [Kind::StatefulSet, Kind::Pod].into_iter().find_map(|kind| {
+        let ours = observed.of_kind(kind).filter(|(key, live)| {
+            live.has_stack_labels(&stack.name, &stack.namespace, key)
+                && live.label(LABEL_CLUSTER).is_some_and(|it| is_bootstrapped(stack, observed, it))
+        });
+        let pods =
+            ours.map(
+                |(_, live)| {
+                    if kind == Kind::Pod { live.as_pod() } else { live.as_set().template() }
+                },
+            );
+        pods.flat_map(PodView::containers).find_map(|container| dns_name_after(container, &domain))
+    })
+}
+
+/// True if a cluster in the stack has been bootstrapped. Only then have its members registered their DNS addresses.
+fn is_bootstrapped(stack: &Stack, observed: &Observed, cluster: &str) -> bool {
+    let responds = observed.topology(cluster).is_some();
+    let is_known = observed.stored_cluster_id(cluster).is_some();
+    stack.clusters.contains_key(cluster) && (is_known || responds)
+}
+
+/// Returns the DNS name that follows `before` in a container's environment variables.
+fn dns_name_after(container: ContainerView<'_>, before: &str) -> Option<String> {
+    container.literal_env().find_map(|(_, value)| {
+        let (_, rest) = value.split_once(before)?;
+        let is_dns_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.');
+        let end = rest.find(|c| !is_dns_char(c)).unwrap_or(rest.len());
+        Some(rest[..end].to_owned())
+    })
 }

@@ -19,8 +19,8 @@ use tsinfra_model::observed::replication::variable;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::Cluster;
 
-use self::online::OnlineChanges;
-use super::Desired;
+use self::online::{CONTROLLER_REVISION, OnlineChanges};
+use super::model::Desired;
 
 /// The current revision of tsinfra's pod templates. Raise it with any change that alters the template of an unchanged stack.
 const REVISION: &str = "5";
@@ -35,9 +35,6 @@ const REVISED_FIELDS: [&str; 7] = [
     "livenessProbe",
     "volumeMounts",
 ];
-
-/// The pod label that holds the revision of the template that the pod was created from.
-const CONTROLLER_REVISION: &str = "controller-revision-hash";
 
 /// Annotates a StatefulSet's manifest with tsinfra's template version, and the revisions of pods whose restart is deferred.
 pub(super) fn annotate(
@@ -168,6 +165,16 @@ impl Desired {
         self.is_pending(set, pod.label(CONTROLLER_REVISION))
             && !reasons
                 .any(|it| matches!(it, "ErrImagePull" | "ImagePullBackOff" | "ImageInspectError"))
+    }
+
+    /// True if a pod differs from its template only in online settings, so that a restart would change nothing else.
+    pub fn differs_only_online(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
+        let revision = pod.label(CONTROLLER_REVISION);
+        self.objects.get(set).is_some_and(|wanted| {
+            let is_listed = |it: &str| Some(it) == revision;
+            online::revisions(&wanted.manifest).any(is_listed)
+                && !revisions(&wanted.manifest).any(is_listed)
+        })
     }
 
     /// Returns the names of a StatefulSet's pods that get template changes from a tsinfra upgrade at their next restart.

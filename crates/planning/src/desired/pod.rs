@@ -1,16 +1,19 @@
 //! Builds a pool's pod template from the database engine's container settings and the user's pod settings.
 
-pub(super) mod capabilities;
-mod data_check;
 pub mod images;
 pub mod member_pod;
 pub mod keepalive;
 pub(super) mod patch;
+pub(super) mod registry;
 
+use db_engine::drivers::driver;
 use db_engine::workload::{EnvValue, PersistentDir, Probe, ProbeCheck, Workload};
 use serde_json::{Map, Value, json};
-use tsinfra_model::k8s::object::ANNOTATION_CONTAINER;
+use tsinfra_model::inventory::{INHERITED_MEMBERS_KEY, Inventory};
+use tsinfra_model::k8s::object::{ANNOTATION_CONTAINER, ObjectKey};
+use tsinfra_model::k8s::views::{PodView, containers_mut};
 use tsinfra_model::names::ResourceNames;
+use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{Cluster, PodOptions, Pool, Stack, Toleration};
 
@@ -61,7 +64,7 @@ pub fn template(
     // `json!` copies its arguments, so large values are moved in afterwards.
     spec["containers"] = vec![container(cluster, pool, &names, workload)].into();
     spec["volumes"] = volumes(stack, cluster, workload).into();
-    let check = data_check::container(stack, (cluster, pool), &names, workload);
+    let check = data_check(stack, (cluster, pool), &names, workload);
     let first: Vec<Value> =
         check.into_iter().chain(init_container(cluster, pool, &names, workload)).collect();
     if !first.is_empty() {
@@ -230,6 +233,41 @@ fn init_container(
     Some(with_image(container, cluster, workload))
 }
 
+/// Returns the init container that stops an imported member from starting without its data. Such a
+/// member would join as a new member, or bootstrap a second cluster.
+///
+/// The state lists the members that still have the PVC that they were imported with. All other
+/// members may start empty.
+fn data_check(
+    stack: &Stack,
+    (cluster, pool): (&Cluster, &Pool),
+    names: &ResourceNames,
+    workload: &Workload,
+) -> Option<Value> {
+    let dir = workload.persistent_dirs.first().filter(|_| names.is_inherited)?;
+    let (path, marker) = (dir.mount_path, driver(cluster.engine).data_marker(pool.role));
+    let script = format!(
+        r#"case " $INHERITED_MEMBERS " in *" $POD_NAME "*) ;; *) exit 0;; esac
+for found in {path}/{marker}; do [ -e "$found" ] && exit 0; done
+echo "$POD_NAME was imported with data, but {path} has no {marker}. Restore the data in the volume, or run: tsinfra replace STACK $POD_NAME"
+exit 1"#
+    );
+    let members = json!({ "name": Inventory::key(&stack.namespace, &stack.name).name, "key": INHERITED_MEMBERS_KEY, "optional": true });
+    let container = json!({
+        "name": "check-data",
+        "command": ["/bin/sh", "-c", script],
+        "env": [
+            { "name": "POD_NAME", "valueFrom": { "fieldRef": { "apiVersion": "v1", "fieldPath": "metadata.name" } } },
+            { "name": "INHERITED_MEMBERS", "valueFrom": { "configMapKeyRef": members } },
+        ],
+        "resources": resources(pool),
+        "securityContext": container_security(workload),
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "volumeMounts": [claim_mount(names, dir)],
+    });
+    Some(with_image(container, cluster, workload))
+}
+
 fn env(cluster: &Cluster, pool: &Pool, workload: &Workload) -> Vec<Value> {
     let value = |(name, value): &(String, EnvValue)| match value {
         EnvValue::Text(text) => Some(json!({ "name": name, "value": text })),
@@ -285,4 +323,22 @@ fn probe(probe: &Probe) -> Value {
     value["timeoutSeconds"] = json!(probe.timeout_seconds);
     value["failureThreshold"] = json!(probe.failure_threshold);
     value
+}
+
+/// Makes a non-root template pass the `restricted` Pod Security level. A non-root process has no effective capabilities anyway, so
+/// a non-root pool from an earlier tsinfra keeps its template and does not restart.
+pub(super) fn drop_capabilities(template: &mut Value, observed: &Observed, set: &ObjectKey) {
+    let lacks_drop = |pod: PodView<'_>| {
+        pod.security_context().is_some_and(|it| it["runAsNonRoot"] == true)
+            && pod
+                .main_container()
+                .is_some_and(|it| it.0["securityContext"]["capabilities"]["drop"] != json!(["ALL"]))
+    };
+    let live = observed.objects.get(set).map(|live| live.as_set().template());
+    let live = live.or_else(|| observed.pods_of(set).next().map(|(_, pod)| pod.as_pod()));
+    if lacks_drop(PodView(template)) && !live.is_some_and(lacks_drop) {
+        for container in containers_mut(template) {
+            container["securityContext"]["capabilities"] = json!({ "drop": ["ALL"] });
+        }
+    }
 }

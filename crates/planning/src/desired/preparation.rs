@@ -14,7 +14,7 @@ use tsinfra_model::plan::actions::job::{NodeDirectory, TASK_PREPARE, TASK_SCRUB}
 use tsinfra_model::stack::{PrepareMode, Stack, Tier};
 
 use super::labels;
-use super::pod::images;
+use super::pod::registry;
 
 /// The deadline of a helper Job in seconds, after which Kubernetes fails it and stops its pods. The work takes a
 /// second, but the image pull can take minutes.
@@ -193,7 +193,7 @@ impl HelperTask<'_> {
         let resources = json!({ "cpu": "50m", "memory": "32Mi" });
         json!({
             "name": self.task,
-            "image": images::resolve(stack, &stack.helper_image),
+            "image": registry::resolve(stack, &stack.helper_image),
             "command": ["sh", "-c", self.script, self.task, MOUNT_PATH, TERMINATION_LOG],
             "resources": { "requests": resources, "limits": resources },
             "volumeMounts": [

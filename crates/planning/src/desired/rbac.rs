@@ -18,7 +18,8 @@ use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{Cluster, Reclaim, Recycle, Stack, Tier, TierKind};
 
 use crate::desired::services::metrics;
-use crate::desired::{certificates, secret_settings, unattended};
+use crate::desired::unattended::object_keys;
+use crate::desired::{certificates, secret_settings};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RbacResource {
@@ -139,7 +140,7 @@ impl RbacResource {
                 names.map(|name: String| certificates::name(&name)).chain(passwords).collect()
             }
             Self::Objects(kind) if kind.info().phase == KindPhase::Automation => {
-                [unattended::key(kind, &stack.namespace, &stack.name).name].into()
+                [object_keys::key(kind, &stack.namespace, &stack.name).name].into()
             }
             Self::Objects(_) | Self::Core(_) => BTreeSet::new(),
         }

@@ -8,8 +8,9 @@ use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, Labels, Objec
 use tsinfra_model::observed::{ListRequest, LiveObject, Observed, ReadScope};
 use tsinfra_model::stack::{Stack, Tier};
 
+use super::model::Desired;
 use super::services::{metrics, network_policy};
-use super::{Desired, certificates, members, storage, unattended};
+use super::{certificates, members, storage, unattended};
 
 /// Returns the objects and databases to read before planning a stack, with one LIST request per kind.
 pub fn scope(stack: &Stack) -> ReadScope {

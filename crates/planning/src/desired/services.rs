@@ -1,7 +1,7 @@
 //! A cluster's Services, and the other objects that concern connections to its members.
 
 pub mod blocked;
-mod inherited;
+
 pub mod metrics;
 pub mod network_policy;
 
@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::stack::{Cluster, ExposeKind, Pool, Stack};
 
-use super::{DesiredObject, labels, members};
+use super::object::DesiredObject;
+use super::{labels, members};
 
 /// Returns a headless Service for each pool, the client Service, and any NetworkPolicy and PodMonitor.
 pub fn objects(stack: &Stack, cluster: &Cluster) -> BTreeMap<ObjectKey, DesiredObject> {
@@ -21,7 +22,7 @@ pub fn objects(stack: &Stack, cluster: &Cluster) -> BTreeMap<ObjectKey, DesiredO
     for pool in cluster.pools.values() {
         objects.extend([governing_service(stack, cluster, pool)]);
     }
-    objects.extend(inherited::objects(stack, cluster));
+    objects.extend(inherited_services(stack, cluster));
     objects.extend(client_service(stack, cluster));
     objects.extend(network_policy::object(stack, cluster));
     objects.extend(metrics::pod_monitor(stack, cluster));
@@ -124,4 +125,29 @@ fn describe_ports(kind: ExposeKind, ports: &[(ClientProtocol, Port)]) -> String 
         ExposeKind::NodePort(_) => format!("NodePort: {list}"),
         ExposeKind::LoadBalancer => format!("LoadBalancer and auto-assigned node ports: {list}"),
     }
+}
+
+/// Returns the Services that an imported cluster keeps, so that its clients need no new address.
+fn inherited_services<'a>(
+    stack: &'a Stack,
+    cluster: &'a Cluster,
+) -> impl Iterator<Item = (ObjectKey, DesiredObject)> + 'a {
+    cluster.inherited.services.iter().map(move |(name, service)| {
+        let mut manifest = json!({
+            "apiVersion": Kind::Service.api_version(),
+            "kind": Kind::Service.as_str(),
+            "metadata": { "name": name, "namespace": stack.namespace, "labels": labels::for_cluster(stack, cluster) },
+            "spec": service.spec,
+        });
+        if !service.annotations.is_empty() {
+            manifest["metadata"]["annotations"] = json!(service.annotations);
+        }
+        // Members must resolve each other's names before they are ready.
+        if cluster.pools.values().any(|pool| stack.pool_names(cluster, pool).service == *name) {
+            manifest["spec"]["publishNotReadyAddresses"] = json!(true);
+        }
+        let kind = service.spec["type"].as_str().unwrap_or("ClusterIP");
+        let object = DesiredObject { exposes: kind != "ClusterIP", ..DesiredObject::new(manifest, format!("inherited, {kind}")) };
+        (ObjectKey::namespaced(Kind::Service, &stack.namespace, name), object)
+    })
 }

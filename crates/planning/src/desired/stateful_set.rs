@@ -13,10 +13,9 @@ use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{Cluster, Pool, Stack, Storage};
 use tsinfra_model::wording::count;
 
+use super::object::DesiredObject;
 use super::storage::TierHosts;
-use super::{
-    DesiredObject, certificates, labels, members, pending_restart, pod, protection, seed, spread,
-};
+use super::{certificates, labels, members, pending_restart, pod, protection, seed, spread};
 
 pub fn object(
     stack: &Stack,
@@ -26,7 +25,7 @@ pub fn object(
 ) -> (ObjectKey, DesiredObject) {
     let names = stack.pool_names(cluster, pool);
     let key = stack.stateful_set(&cluster.name, &pool.name);
-    let durability = members::durability::for_pool(stack, observed, cluster, &key);
+    let durability = members::durability(stack, observed, cluster, &key);
     let spec = ClusterSpec { durability, ..members::spec(stack, cluster) };
     let workload = members::workload_for(&spec, stack, cluster, pool);
     let spread = spread::when_unsatisfiable(stack, observed, (pool, &key), hosts);
@@ -42,12 +41,12 @@ pub fn object(
         template["spec"]["serviceAccountName"] = json!("default");
     }
     if workload.certificates.is_some() {
-        certificates::mount::annotate(&mut template, stack, observed, (cluster, &key));
+        certificates::annotate(&mut template, stack, observed, (cluster, &key));
     }
-    pod::capabilities::drop_all(&mut template, observed, &key);
+    pod::drop_capabilities(&mut template, observed, &key);
     let patch_conflicts = pod::patch::apply(&mut template, pool, workload.container);
-    pod::images::redirect(stack, &mut template);
-    let images = Vec::from_iter(pod::images::of_template(&template)).join(", ");
+    pod::registry::redirect(stack, &mut template);
+    let images = Vec::from_iter(pod::registry::of_template(&template)).join(", ");
     let mut manifest = json!({
         "apiVersion": Kind::StatefulSet.api_version(),
         "kind": Kind::StatefulSet.as_str(),

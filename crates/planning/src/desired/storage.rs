@@ -13,7 +13,8 @@ use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{LocalVolume, Reclaim, Stack, Tier, TierKind, VolumeBindingMode};
 
-use super::{DesiredObject, labels};
+use super::labels;
+use super::object::DesiredObject;
 
 pub fn objects(
     stack: &Stack,

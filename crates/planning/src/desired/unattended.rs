@@ -3,25 +3,31 @@
 //! The CronJob also stores the stack. One write therefore changes the image, the schedule and the stack together, and makes the
 //! plan of a run in progress stale.
 
-mod approval;
+pub(super) mod object_keys;
 pub mod role;
+
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tsinfra_model::inventory::compression;
 use tsinfra_model::k8s::fields::hex;
 use tsinfra_model::k8s::job::JobBuilder;
-use tsinfra_model::k8s::kinds::KindPhase;
+
 use tsinfra_model::k8s::object::{
-    ANNOTATION_RELEASE, ANNOTATION_STACK_DIGEST, ANNOTATION_STORED_STACK, Kind, ObjectKey,
+    ANNOTATION_ALLOW, ANNOTATION_RELEASE, ANNOTATION_REPLACE_AFTER, ANNOTATION_SCHEDULES,
+    ANNOTATION_STACK_DIGEST, ANNOTATION_STORED_STACK, ANNOTATION_WINDOW, Kind, ObjectKey,
 };
-use tsinfra_model::names;
+
 use tsinfra_model::observed::{LiveObject, Observed};
-use tsinfra_model::stack::{Stack, Unattended};
+use tsinfra_model::stack::{Repair, Stack, Unattended};
 use tsinfra_model::wording::seconds;
 
-use super::pod::images;
-use super::{DesiredObject, labels};
+use self::object_keys::RBAC_GROUP;
+pub use self::object_keys::{cron_job_key, key, keys};
+use super::labels;
+use super::object::DesiredObject;
+use super::pod::registry;
 
 /// The label of the runs' pods. Its value is the stack's name. The pods have no stack label, so they never count as members.
 pub const LABEL_UNATTENDED: &str = "tsinfra.dev/unattended-of";
@@ -35,32 +41,9 @@ pub const BINDINGS: [(Kind, Kind); 2] =
 
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
-
 /// The longest time of one run. A pod that never starts would otherwise block all later runs. A longer repair continues in the
 /// next run.
 const DEADLINE_SECONDS: u64 = 86_400;
-
-/// Returns the key of the stack's object of an [`KindPhase::Automation`] kind.
-pub fn key(kind: Kind, namespace: &str, stack: &str) -> ObjectKey {
-    let name = match kind.group() {
-        RBAC_GROUP => names::unattended_role_name(namespace, stack),
-        _ => names::unattended_name(stack),
-    };
-    ObjectKey { kind, namespace: kind.is_namespaced().then(|| namespace.to_owned()), name }
-}
-
-pub fn cron_job_key(namespace: &str, stack: &str) -> ObjectKey {
-    key(Kind::CronJob, namespace, stack)
-}
-
-/// Returns the keys of all objects of unattended runs, or none if the stack has no `[unattended]`.
-pub fn keys(stack: &Stack) -> impl Iterator<Item = ObjectKey> {
-    let kinds = Kind::ALL
-        .into_iter()
-        .filter(|it| it.info().phase == KindPhase::Automation && stack.unattended.is_some());
-    kinds.map(|kind| key(kind, &stack.namespace, &stack.name))
-}
 
 pub(super) fn objects(stack: &Stack, observed: &Observed) -> Vec<(ObjectKey, DesiredObject)> {
     let Some(unattended) = &stack.unattended else { return Vec::new() };
@@ -85,7 +68,7 @@ pub(super) fn objects(stack: &Stack, observed: &Observed) -> Vec<(ObjectKey, Des
             format!(
                 "runs every {}; allows {}",
                 seconds(unattended.every_seconds),
-                approval::allowed(unattended)
+                allowed(unattended)
             ),
         ),
     ];
@@ -114,7 +97,7 @@ fn cron_job(
     let packed = unchanged.and_then(|it| it.annotation(ANNOTATION_STORED_STACK));
     let mut container = json!({
         "name": "tsinfra",
-        "image": images::resolve(stack, &unattended.image),
+        "image": registry::resolve(stack, &unattended.image),
         "args": ["unattended", "--name", stack.name, "--namespace", stack.namespace],
         "resources": {
             "requests": { "cpu": "50m", "memory": "64Mi" },
@@ -139,7 +122,7 @@ fn cron_job(
         container,
     };
     let packed = packed.map_or_else(|| compression::compress(&text), str::to_owned);
-    let mut annotations = approval::annotations(stack, unattended);
+    let mut annotations = approval_annotations(stack, unattended);
     annotations.extend([
         (ANNOTATION_STORED_STACK, packed),
         (ANNOTATION_STACK_DIGEST, digest(&text)),
@@ -157,6 +140,34 @@ fn cron_job(
             "jobTemplate": job.template(),
         },
     })
+}
+
+/// Returns what a person approves with `[unattended]`, as annotations of the CronJob. The stored
+/// stack is compressed, so a plan would otherwise hide a change of these settings.
+fn approval_annotations(stack: &Stack, settings: &Unattended) -> BTreeMap<&'static str, String> {
+    let may_replace = settings.allow.contains(&Repair::ReplaceMember);
+    let values = [
+        (ANNOTATION_ALLOW, Some(allowed(settings))),
+        (ANNOTATION_WINDOW, settings.window.as_ref().map(ToString::to_string)),
+        (ANNOTATION_REPLACE_AFTER, may_replace.then(|| seconds(settings.replace_after_seconds))),
+        (ANNOTATION_SCHEDULES, schedules(stack, &settings.timezone)),
+    ];
+    values.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+}
+
+fn allowed(settings: &Unattended) -> String {
+    let kinds: Vec<&str> = settings.allow.iter().copied().map(Repair::as_str).collect();
+    if kinds.is_empty() { "only reports".to_owned() } else { kinds.join(", ") }
+}
+
+fn schedules(stack: &Stack, timezone: &str) -> Option<String> {
+    let mut entries = Vec::new();
+    for backup in stack.backups.values() {
+        for (work, times) in [(Repair::Backup, &backup.schedule), (Repair::Drill, &backup.drill)] {
+            entries.extend(times.iter().map(|times| format!("{work} {}: {times}", backup.name)));
+        }
+    }
+    (!entries.is_empty()).then(|| format!("{} ({timezone})", entries.join("; ")))
 }
 
 fn digest(text: &str) -> String {

@@ -9,7 +9,8 @@ use tsinfra_model::k8s::object::{ANNOTATION_PASSWORD_FOR, Kind, ObjectKey, annot
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Cluster, Stack};
 
-use crate::desired::{DesiredObject, labels};
+use crate::desired::labels;
+use crate::desired::object::DesiredObject;
 
 /// Returns the key of a cluster's `credentials` Secret, if the stack sets `generate`.
 pub fn key(stack: &Stack, cluster: &Cluster) -> Option<ObjectKey> {

@@ -15,8 +15,8 @@ use tsinfra_model::k8s::views::{PodView, StatefulSetView};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::Cluster;
 
-use super::CONTROLLER_REVISION;
-use crate::desired::Desired;
+/// The pod label that holds the revision of the template that the pod was created from.
+pub(super) const CONTROLLER_REVISION: &str = "controller-revision-hash";
 
 /// Returns the settings of a pod or a pod template whose values the database can take online.
 pub fn values<'a>(cluster: &Cluster, pod: PodView<'a>) -> BTreeMap<&'a str, &'a str> {
@@ -97,16 +97,4 @@ impl OnlineChanges {
 pub(super) fn revisions(set: &Value) -> impl Iterator<Item = &str> {
     let list = object::annotation(set, ANNOTATION_ONLINE_REVISIONS).unwrap_or_default();
     list.split(',').filter(|revision| !revision.is_empty())
-}
-
-impl Desired {
-    /// True if a pod differs from its template only in online settings, so that a restart would change nothing else.
-    pub fn differs_only_online(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
-        let revision = pod.label(CONTROLLER_REVISION);
-        self.objects.get(set).is_some_and(|wanted| {
-            let is_listed = |it: &str| Some(it) == revision;
-            revisions(&wanted.manifest).any(is_listed)
-                && !super::revisions(&wanted.manifest).any(is_listed)
-        })
-    }
 }

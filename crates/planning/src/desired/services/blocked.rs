@@ -10,7 +10,8 @@ use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Cluster, ExposeKind, Pool, Stack, TrafficSource};
 
 use crate::desired::budgets::format_list;
-use crate::desired::{Desired, labels, members};
+use crate::desired::model::Desired;
+use crate::desired::{labels, members};
 
 const DNS: TrafficPort<'static> = TrafficPort { protocol: "UDP", number: 53, name: "dns" };
 

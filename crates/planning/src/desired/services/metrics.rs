@@ -8,25 +8,15 @@ use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK, ObjectKey};
 use tsinfra_model::stack::{Cluster, Discovery, Pool, Stack};
 
-use crate::desired::{DesiredObject, certificates, labels, members};
+use crate::desired::object::DesiredObject;
+use crate::desired::{certificates, labels, members};
 
 /// The name of the exporter's container port, unless the exporter shares a port that already has a name.
 const PORT_NAME: &str = "metrics";
 
-/// Returns a pool's exporter if the stack enables `metrics`.
-fn exporter(cluster: &Cluster, pool: &Pool) -> Option<Exporter> {
-    cluster.metrics.as_ref().and_then(|_| cluster.exporter(pool).ok())
-}
-
-/// Returns the settings that switch on a pool's exporter.
-pub fn settings(cluster: &Cluster, pool: &Pool) -> BTreeMap<String, String> {
-    let settings = exporter(cluster, pool).into_iter().flat_map(|it| it.settings);
-    settings.map(|(name, value)| (name.to_owned(), value)).collect()
-}
-
 /// Returns the container port that the exporter needs in addition to the workload's ports.
 pub fn extra_port(cluster: &Cluster, pool: &Pool, workload: &Workload) -> Option<Port> {
-    let number = exporter(cluster, pool)?.port;
+    let number = members::exporter(cluster, pool)?.port;
     let is_declared = workload.ports.iter().any(|port| port.number == number);
     (!is_declared).then_some(Port { name: PORT_NAME, number })
 }
@@ -35,7 +25,7 @@ pub fn extra_port(cluster: &Cluster, pool: &Pool, workload: &Workload) -> Option
 pub fn annotations(stack: &Stack, cluster: &Cluster, pool: &Pool) -> BTreeMap<String, String> {
     let is_annotated =
         cluster.metrics.as_ref().map(|it| it.discovery) == Some(Discovery::Annotations);
-    let Some(exporter) = exporter(cluster, pool).filter(|_| is_annotated) else {
+    let Some(exporter) = members::exporter(cluster, pool).filter(|_| is_annotated) else {
         return BTreeMap::new();
     };
     let scheme = ca_secret(stack, cluster, &exporter).map_or("http", |_| "https");
@@ -59,7 +49,7 @@ pub fn pod_monitor(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, Desir
     object_labels.extend(labels::for_cluster(stack, cluster));
     let (mut endpoints, mut ports) = (BTreeMap::new(), BTreeSet::new());
     for pool in cluster.pools.values() {
-        let exporter = exporter(cluster, pool)?;
+        let exporter = members::exporter(cluster, pool)?;
         let declared = members::workload(stack, cluster, pool).ports;
         let name =
             declared.iter().find(|it| it.number == exporter.port).map_or(PORT_NAME, |it| it.name);

@@ -7,7 +7,8 @@ use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TASK, ObjectKey};
 use tsinfra_model::stack::{Cluster, Stack, TrafficSource};
 use tsinfra_model::wording::count;
 
-use crate::desired::{DesiredObject, labels, members};
+use crate::desired::object::DesiredObject;
+use crate::desired::{labels, members};
 
 pub fn key(stack: &Stack, cluster: &Cluster) -> Option<ObjectKey> {
     let key = || ObjectKey::namespaced(Kind::NetworkPolicy, &stack.namespace, &cluster.name);

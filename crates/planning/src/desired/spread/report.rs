@@ -12,7 +12,7 @@ use tsinfra_model::wording::{count, summarize_names};
 
 use super::balance::{Crowding, may_be_crowded};
 use super::constraints::selected_zone;
-use crate::desired::{Desired, DesiredCluster, DesiredPool};
+use crate::desired::model::{Desired, DesiredCluster, DesiredPool};
 
 /// A warning about the placement of one pool's members.
 pub struct SpreadWarning<'a> {

@@ -1,0 +1,46 @@
+//! One Kubernetes object that must exist.
+
+use serde_json::Value;
+use tsinfra_model::k8s::fields;
+use tsinfra_model::observed::{LiveObject, Memo};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct DesiredObject {
+    /// The manifest, with only the fields that tsinfra sets and no server defaults.
+    pub manifest: Value,
+    pub summary: String,
+    /// Whether the object exposes the database outside Kubernetes.
+    pub exposes: bool,
+    /// True if the live object was restored from a backup, and the state shows that the manifest has not changed since the last
+    /// apply. No field was then dropped from the manifest.
+    pub(super) is_restored_as_applied: bool,
+    /// The fields of a pod template that tsinfra manages and that `pod.patch` would change.
+    pub patch_conflicts: Vec<String>,
+    /// The cached paths of the fields that differ from the live object. The manifest must not change once they are cached.
+    pub(super) changed_fields: Memo<Vec<String>>,
+}
+
+impl DesiredObject {
+    pub(super) fn new(manifest: Value, summary: String) -> Self {
+        Self {
+            manifest,
+            summary,
+            exposes: false,
+            patch_conflicts: Vec::new(),
+            is_restored_as_applied: false,
+            changed_fields: Memo::default(),
+        }
+    }
+
+    /// Returns the paths of the fields in which the live object differs from the manifest.
+    pub fn changed_fields(&self, live: &LiveObject) -> Vec<String> {
+        self.changed_fields.get_or_compute(live, || {
+            let (manifest, value) = (&self.manifest, &live.value);
+            if self.is_restored_as_applied && fields::mismatched_fields(manifest, value).is_empty()
+            {
+                return Vec::new();
+            }
+            fields::changed_fields(manifest, value, &live.own_fields(manifest))
+        })
+    }
+}
