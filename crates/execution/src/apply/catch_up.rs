@@ -9,7 +9,7 @@ use db_engine::engine::{Topology, host};
 use db_engine::replication::{BLOCKED, CatchUp, STALL, Verdict, links};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::replication::{holders, unclean_stop};
-use tsinfra_model::observed::{DatabaseScope, DatabaseView, Observed, ReadScope};
+use tsinfra_model::observed::{DatabaseScope, Observed, ReadScope};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::{GroupSelection, GroupSelector};
 
@@ -41,12 +41,8 @@ pub(super) async fn check_lag(
     tracker: &mut CatchUp,
 ) -> Result<Option<String>, StepOutcome> {
     let Some(replicas) = replicas else { return Ok(None) };
-    let view = observed.databases.get(replicas.cluster);
-    let (Some(database), Some(DatabaseView::Available(topology))) =
-        (context.plan.database(replicas.cluster), view)
-    else {
-        return Ok(None);
-    };
+    let Some(database) = context.plan.database(replicas.cluster) else { return Ok(None) };
+    let Some(topology) = observed.topology(replicas.cluster) else { return Ok(None) };
     let groups = replicas.groups(topology);
     if groups.is_empty() {
         return Ok(None);

@@ -39,7 +39,7 @@ pub async fn databases(world: &dyn World, plan: &Plan) -> Result<(), Staleness> 
         observed.map_err(|error| Staleness { reason: error.to_string(), is_transient: false })?;
     let (joining, departing) = (plan.joining_members(), plan.departing_members());
     for (cluster, before) in known {
-        let Some(DatabaseView::Available(topology)) = observed.databases.get(cluster) else {
+        let Some(topology) = observed.topology(cluster) else {
             continue;
         };
         let before = before.without(&departing);
@@ -131,9 +131,7 @@ fn is_pod_restart(action: &Action) -> bool {
 /// Describes another member whose pod is terminating or not ready. The database detects that only after its heartbeat timeout.
 fn stopping_peer(expect: &Expect, observed: &Observed) -> Option<String> {
     let Expect::OthersRunning { object, cluster, address, .. } = expect else { return None };
-    let Some(DatabaseView::Available(topology)) = observed.databases.get(cluster) else {
-        return None;
-    };
+    let topology = observed.topology(cluster)?;
     let kind = &topology.members.get(address)?.kind;
     let peers = topology.members.iter().filter(|(other, it)| *other != address && it.kind == *kind);
     let mut pods =
@@ -151,19 +149,16 @@ pub fn find_violation(step: &Step, observed: &Observed) -> Option<String> {
 pub fn is_transient(step: &Step, observed: &Observed) -> bool {
     let is_violated = |expect: &&Expect| violation(expect, &step.action, observed).is_some();
     step.expects.iter().filter(is_violated).all(|expect| {
-        let view = expect.cluster().and_then(|cluster| observed.databases.get(cluster));
+        let topology = expect.cluster().and_then(|cluster| observed.topology(cluster));
         match expect {
             Expect::Ready { object } => observed.objects.contains_key(object),
             Expect::Idle { .. } | Expect::OnlyMoves { .. } => true,
-            Expect::OthersRunning { address, id, .. } => match view {
-                Some(DatabaseView::Available(topology)) => {
-                    topology.members.get(address).is_some_and(|member| member.id == *id)
-                }
-                _ => true,
-            },
+            Expect::OthersRunning { address, id, .. } => topology.is_none_or(|topology| {
+                topology.members.get(address).is_some_and(|member| member.id == *id)
+            }),
             Expect::MemberLost { .. }
             | Expect::MemberUnreachable { .. }
-            | Expect::MemberRemoved { .. } => !matches!(view, Some(DatabaseView::Available(_))),
+            | Expect::MemberRemoved { .. } => topology.is_none(),
             Expect::Absent { .. }
             | Expect::ReplicasSeparated { .. }
             | Expect::DatabaseUnreachable { .. }

@@ -39,11 +39,7 @@ pub async fn load_inventory(world: &dyn World, plan: &Plan) -> Result<Inventory,
             continue;
         }
         if !planned.cluster_id.is_empty() && planned.cluster_id != id {
-            return Err(StepOutcome::ClusterIdMismatch(mismatch_message(
-                &plan.called(&name),
-                &planned.cluster_id,
-                &id,
-            )));
+            return Err(mismatch(&plan.called(&name), &planned.cluster_id, &id));
         }
         planned.cluster_id = id;
     }
@@ -75,16 +71,8 @@ impl<'a> ClusterIds<'a> {
         inventory: Inventory,
     ) -> Self {
         let (unsaved, saving, in_doubt) = Default::default();
-        Self {
-            world,
-            plan,
-            lock_guard,
-            stop,
-            inventory: RefCell::new(inventory),
-            unsaved,
-            saving,
-            in_doubt,
-        }
+        let inventory = RefCell::new(inventory);
+        Self { world, plan, lock_guard, stop, inventory, unsaved, saving, in_doubt }
     }
 
     /// Fails if a database reports a different cluster ID than before. Returns true if a reported ID has not been saved yet.
@@ -98,13 +86,7 @@ impl<'a> ClusterIds<'a> {
             match pinned.filter(|id| !id.is_empty()).or(before) {
                 _ if id.is_empty() => {}
                 Some(known) if known == id => {}
-                Some(known) => {
-                    return Err(StepOutcome::ClusterIdMismatch(mismatch_message(
-                        &self.plan.called(name),
-                        known,
-                        id,
-                    )));
-                }
+                Some(known) => return Err(mismatch(&self.plan.called(name), known, id)),
                 None => {
                     let Some(cluster) = inventory.clusters.get_mut(name) else { continue };
                     cluster.cluster_id.clone_from(id);
@@ -180,9 +162,9 @@ impl<'a> ClusterIds<'a> {
     }
 }
 
-fn mismatch_message(cluster: &str, known: &str, observed: &str) -> String {
-    format!(
-        "the database of cluster `{cluster}` reports cluster ID {observed} instead of {known}, so a different database is \
-         responding in its place"
-    )
+fn mismatch(cluster: &str, known: &str, observed: &str) -> StepOutcome {
+    StepOutcome::ClusterIdMismatch(format!(
+        "the database of cluster `{cluster}` reports cluster ID {observed} instead of {known}, so a \
+         different database is responding in its place"
+    ))
 }

@@ -101,8 +101,8 @@ pub async fn acquire<'a>(
 ) -> Result<LockGuard<'a>, LockError> {
     let key = StackLock::key(namespace, stack);
     let scope = ReadScope { gets: vec![key.clone()], ..ReadScope::default() };
-    let failed = |why: String| LockError::Failed(why);
-    let begun = world.elapsed();
+
+    let started = world.elapsed();
     let (mut watch, mut is_reported, mut unconfirmed) =
         (LeaseObserver::default(), false, Vec::new());
     let mut contender = LockContender::new(
@@ -111,32 +111,29 @@ pub async fn acquire<'a>(
         request.timeout,
     );
     loop {
-        let observed = world.observe(&scope).await.map_err(|error| failed(error.to_string()))?;
+        let observed =
+            world.observe(&scope).await.map_err(|error| LockError::Failed(error.to_string()))?;
         let lease = observed.objects.get(&key);
         let written_at = world.elapsed();
-        let guard = |lock: StackLock, version: ObjectVersion, written_at: Duration| {
-            let (begun, unconfirmed) = (BTreeSet::new(), Vec::new());
-            let state = Mutex::new(LeaseState {
+        let guard = |lock: StackLock, version: ObjectVersion| LockGuard {
+            world,
+            namespace,
+            stack,
+            state: Mutex::new(LeaseState {
                 lock,
                 version,
                 written_at,
-                started_steps: begun,
+                started_steps: BTreeSet::new(),
                 latest: String::new(),
-                unconfirmed,
-            });
-            LockGuard {
-                world,
-                namespace,
-                stack,
-                state,
-                write_permit: Mutex::new(()),
-                is_yielding: Cell::new(false),
-            }
+                unconfirmed: Vec::new(),
+            }),
+            write_permit: Mutex::new(()),
+            is_yielding: Cell::new(false),
         };
         if let Some((lock, version)) =
             lease.and_then(|lease| find_applied_write(lease, &unconfirmed))
         {
-            return Ok(guard(lock, version, written_at));
+            return Ok(guard(lock, version));
         }
         match watch.observe(lease, written_at) {
             LockAvailability::Free { version, epoch, expired } => {
@@ -144,21 +141,21 @@ pub async fn acquire<'a>(
                 let lease = lock.to_lease(namespace, stack);
                 match world.compare_and_swap(&key, &lease, version.as_ref()).await {
                     Ok(version) => {
-                        expired
-                            .into_iter()
-                            .for_each(|expired| on_event(&LockEvent::TakenOver(expired)));
-                        return Ok(guard(lock, version, written_at));
+                        if let Some(expired) = expired {
+                            on_event(&LockEvent::TakenOver(expired));
+                        }
+                        return Ok(guard(lock, version));
                     }
                     // Another process won the race: read the Lease again.
                     Err(WriteError::Stale(_)) => {}
                     Err(WriteError::Unknown(_)) if unconfirmed.len() < ATTEMPTS_MAX => {
                         unconfirmed.push(lock)
                     }
-                    Err(refused) => return Err(failed(refused.to_string())),
+                    Err(error) => return Err(LockError::Failed(error.to_string())),
                 }
             }
             LockAvailability::Held(lock) => {
-                let waited = world.elapsed().saturating_sub(begun);
+                let waited = world.elapsed().saturating_sub(started);
                 if stop.load(Ordering::Relaxed) || !contender.keeps_waiting(&lock, waited).await {
                     return Err(LockError::Taken(lock));
                 }
@@ -257,17 +254,15 @@ impl LockGuard<'_> {
         let written_at = self.world.elapsed();
         let others = state.started_steps.iter().filter(|step| **step != state.latest);
         let listed = state.started_steps.get(&state.latest).into_iter().chain(others);
-        let begun = listed.take(LISTED_STEPS_MAX).cloned().collect();
-        let more_begun = state.started_steps.len().saturating_sub(LISTED_STEPS_MAX);
         let lock = StackLock {
             renewed: self.world.timestamp(),
-            in_progress: begun,
-            more_in_progress: more_begun,
+            in_progress: listed.take(LISTED_STEPS_MAX).cloned().collect(),
+            more_in_progress: state.started_steps.len().saturating_sub(LISTED_STEPS_MAX),
             ..state.lock.clone()
         };
         let lease = lock.to_lease(self.namespace, self.stack);
         let key = StackLock::key(self.namespace, self.stack);
-        let refused = match self.world.compare_and_swap(&key, &lease, Some(&state.version)).await {
+        let error = match self.world.compare_and_swap(&key, &lease, Some(&state.version)).await {
             Ok(version) => {
                 (state.lock, state.version, state.written_at) = (lock, version, written_at);
                 state.unconfirmed.clear();
@@ -290,7 +285,7 @@ impl LockGuard<'_> {
         let observed = observed.map_err(|error| LeaseWriteError::Unconfirmed(error.to_string()))?;
         let lease = observed.objects.get(&key).ok_or(LeaseWriteError::Lost)?;
         if lease.version() == state.version {
-            return Err(LeaseWriteError::Unconfirmed(refused));
+            return Err(LeaseWriteError::Unconfirmed(error));
         }
         let (written, version) =
             find_applied_write(lease, &state.unconfirmed).ok_or(LeaseWriteError::Lost)?;
@@ -298,7 +293,7 @@ impl LockGuard<'_> {
         (state.lock, state.version) = (written, version);
         state.unconfirmed.clear();
         if !is_latest {
-            return Err(LeaseWriteError::Unconfirmed(refused));
+            return Err(LeaseWriteError::Unconfirmed(error));
         }
         state.written_at = written_at;
         Ok(())

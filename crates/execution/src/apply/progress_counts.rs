@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
-use tsinfra_model::observed::{DatabaseView, LiveObject, Observed};
+use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::Until;
 
@@ -46,10 +46,8 @@ pub fn counts(
         Until::RolledOut { .. } => vec![ProgressCount { label: "ready", done, total }],
         Until::Joined { .. } => vec![ProgressCount { label: "serving", done, total }],
         Until::MemberRejoined { object, cluster, .. } => {
-            let serving = match observed.databases.get(cluster) {
-                Some(DatabaseView::Available(topology)) => serving(object, topology, observed),
-                _ => None,
-            };
+            let serving =
+                observed.topology(cluster).and_then(|topology| serving(object, topology, observed));
             count_restarted(object, restarts, observed).into_iter().chain(serving).collect()
         }
         _ => Vec::new(),

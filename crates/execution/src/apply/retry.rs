@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use db_engine::engine::host;
 use db_engine::replication::CatchUp;
-use tsinfra_model::observed::{DatabaseView, Observed};
+use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 use tsinfra_model::wording::seconds;
 use tsinfra_model::world::{StepOutput, WriteError};
@@ -200,7 +200,7 @@ fn resolve_member_ids<'a>(
     let Action::Execute { member, database, statement } = action else {
         return Ok(Cow::Borrowed(action));
     };
-    let Some(DatabaseView::Available(topology)) = observed.databases.get(&database.cluster) else {
+    let Some(topology) = observed.topology(&database.cluster) else {
         return Ok(Cow::Borrowed(action));
     };
     let statement = topology.with_ids(statement).map_err(|address| {

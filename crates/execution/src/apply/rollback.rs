@@ -7,7 +7,7 @@ use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::terms_for_member;
 use db_engine::engine::{MemberState, TopologyMember, host};
 use db_engine::statement::{Mode, Statement};
-use tsinfra_model::observed::{DatabaseView, Observed};
+use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::step::{Action, Until};
 use tsinfra_model::wording::replica_count;
 
@@ -70,9 +70,7 @@ impl RollbackDetector {
             replica_count(member.regions, terms_for_member(&member.kind))
         ))
     }
-}
 
-impl RollbackDetector {
     /// Describes the failure of the region migration that a step waits for, if the migration was rolled back or never started.
     fn failed_migration(&mut self, until: &Until, observed: &Observed) -> Option<String> {
         let Until::Database { cluster, fact: DatabaseCondition::ReplicasOn { group, members } } =
@@ -83,9 +81,7 @@ impl RollbackDetector {
         if !self.is_retryable {
             return None;
         }
-        let Some(DatabaseView::Available(topology)) = observed.databases.get(cluster) else {
-            return None;
-        };
+        let topology = observed.topology(cluster)?;
         let holders = topology.groups.get(group).filter(|_| topology.busy.is_empty());
         let Some(holders) = holders.filter(|holders| *holders != members) else {
             (self.was_moving, self.unmoved_streak) = (true, 0);
@@ -112,9 +108,7 @@ fn departing_member<'a>(
     observed: &'a Observed,
 ) -> Option<(&'a str, &'a TopologyMember)> {
     let Until::MemberRemoved { cluster, address, id } = until else { return None };
-    let Some(DatabaseView::Available(topology)) = observed.databases.get(cluster) else {
-        return None;
-    };
+    let topology = observed.topology(cluster)?;
     let member = topology.members.get(address).filter(|member| member.id == *id)?;
     Some((address, member))
 }
@@ -128,7 +122,7 @@ pub fn regions_left(until: &Until, observed: &Observed) -> Option<u64> {
 /// True if the member that a step removes is already draining or removed. The database would reject a second removal.
 pub fn is_removal_started(until: &Until, observed: &Observed) -> bool {
     let Until::MemberRemoved { cluster, .. } = until else { return false };
-    let is_reachable = matches!(observed.databases.get(cluster), Some(DatabaseView::Available(_)));
+    let is_reachable = observed.topology(cluster).is_some();
     let departing_member = departing_member(until, observed);
     is_reachable && departing_member.is_none_or(|(_, member)| member.state == MemberState::Leaving)
 }

@@ -12,7 +12,7 @@ use tsinfra_model::stack::{Cluster, Stack};
 
 use super::labels;
 use super::model::{Desired, DesiredPool};
-use super::object::DesiredObject;
+use super::object::{DesiredObject, manifest_of};
 
 /// Returns one PodDisruptionBudget for each kind of member that a cluster has: control, storage and compute.
 pub fn objects(
@@ -37,22 +37,16 @@ fn budget(stack: &Stack, cluster: &Cluster, domain: &str) -> Option<(ObjectKey, 
         return None;
     }
     let name = names::budget_name(&cluster.name, domain);
-    let manifest = json!({
-        "apiVersion": Kind::PodDisruptionBudget.api_version(),
-        "kind": Kind::PodDisruptionBudget.as_str(),
-        "metadata": {
-            "name": name,
-            "namespace": stack.namespace,
-            "labels": labels::for_cluster(stack, cluster),
-        },
+    let key = ObjectKey::namespaced(Kind::PodDisruptionBudget, &stack.namespace, name);
+    let fields = json!({
         "spec": {
             "maxUnavailable": 1,
             "selector": { "matchLabels": labels::domain_selector(stack, cluster, domain) },
         },
     });
+    let manifest = manifest_of(&key, labels::for_cluster(stack, cluster), fields);
     let role = labels::domain_title(domain);
     let summary = format!("at most 1 of {members} {role} members unavailable");
-    let key = ObjectKey::namespaced(Kind::PodDisruptionBudget, &stack.namespace, name);
     Some((key, DesiredObject::new(manifest, summary)))
 }
 

@@ -21,7 +21,7 @@ pub use tsinfra_model::stack::addresses::certificate_secret_name as name;
 use tsinfra_model::stack::{Cluster, Stack};
 
 pub use self::mount::key;
-use super::object::DesiredObject;
+use super::object::{DesiredObject, manifest_of};
 use super::{labels, members};
 
 /// Returns the manifest of a cluster's certificate Secret, without the certificates and private keys.
@@ -32,14 +32,9 @@ pub fn object(
 ) -> Option<(ObjectKey, DesiredObject)> {
     let key = key(stack, cluster)?;
     let CertificateIssue { number, renewed } = issue(stack, observed, cluster)?;
-    let mut manifest = json!({
-        "apiVersion": Kind::Secret.api_version(),
-        "kind": Kind::Secret.as_str(),
+    let fields = json!({
         "type": "Opaque",
         "metadata": {
-            "name": key.name,
-            "namespace": stack.namespace,
-            "labels": labels::for_cluster(stack, cluster),
             "annotations": {
                 ANNOTATION_CERTIFICATES: number.to_string(),
                 ANNOTATION_RENEWED: renewed.to_string(),
@@ -47,6 +42,7 @@ pub fn object(
             },
         },
     });
+    let mut manifest = manifest_of(&key, labels::for_cluster(stack, cluster), fields);
     // Members keep the previous certificates until they restart, which an interrupted apply may postpone.
     let stored =
         observed.objects.get(&key).and_then(|it| it.annotation(ANNOTATION_PREVIOUS_EXPIRY));

@@ -12,17 +12,14 @@ use db_engine::cluster::Role;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
-use tsinfra_model::observed::{DatabaseView, LiveObject, Observed};
+use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 
 /// Returns the StatefulSets that must temporarily have more replicas than the stack requests, with that replica count.
 pub fn members(stack: &Stack, observed: &Observed) -> BTreeMap<ObjectKey, u32> {
     let mut kept = BTreeMap::new();
     for cluster in stack.clusters.values() {
-        let listed = match observed.databases.get(&cluster.name) {
-            Some(DatabaseView::Available(topology)) => Some(topology),
-            _ => None,
-        };
+        let listed = observed.topology(&cluster.name);
         let all_pools_ready =
             || cluster.pools.values().all(|pool| is_fully_ready(stack, observed, cluster, pool));
         for pool in cluster.pools.values() {

@@ -85,6 +85,11 @@ pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
     }
 }
 
+/// True if a cluster's engine can replicate asynchronously.
+pub(super) fn has_replication(cluster: &Cluster) -> bool {
+    driver(cluster.engine).info().replication.is_some()
+}
+
 fn compute_members(stack: &Stack, cluster: &Cluster) -> Vec<String> {
     let pools = cluster.pools.values().filter(|pool| pool.role == Role::Compute);
     pools.flat_map(|pool| addresses(stack, cluster, pool)).collect()

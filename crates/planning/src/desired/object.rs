@@ -1,7 +1,8 @@
 //! One Kubernetes object that must exist.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tsinfra_model::k8s::fields;
+use tsinfra_model::k8s::object::{Labels, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Memo};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -43,4 +44,16 @@ impl DesiredObject {
             fields::changed_fields(manifest, value, &live.own_fields(manifest))
         })
     }
+}
+
+/// Returns the manifest of an object: `fields`, with the object's type, name, namespace and labels.
+pub(super) fn manifest_of(key: &ObjectKey, labels: Labels, mut fields: Value) -> Value {
+    fields["apiVersion"] = json!(key.kind.api_version());
+    fields["kind"] = json!(key.kind.as_str());
+    fields["metadata"]["name"] = json!(key.name);
+    fields["metadata"]["labels"] = json!(labels);
+    if let Some(namespace) = &key.namespace {
+        fields["metadata"]["namespace"] = json!(namespace);
+    }
+    fields
 }

@@ -19,7 +19,7 @@ use tsinfra_model::stack::{Cluster, Reclaim, Recycle, Stack, Tier, TierKind};
 
 use crate::desired::services::metrics;
 use crate::desired::unattended::object_keys;
-use crate::desired::{certificates, secret_settings};
+use crate::desired::{certificates, members, secret_settings};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RbacResource {
@@ -187,9 +187,7 @@ pub fn is_met(condition: RuleCondition, stack: &Stack) -> bool {
             driver(it.engine).info().restart_command.is_some()
                 || it.pools.values().any(|pool| pool.inherited.is_some())
         }),
-        RuleCondition::Repairs => {
-            cluster(|cluster| driver(cluster.engine).info().replication.is_some())
-        }
+        RuleCondition::Repairs => cluster(members::has_replication),
     }
 }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::views::{StatefulSetView, main_env_mut};
-use tsinfra_model::observed::{DatabaseView, Observed};
+use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 
 use super::members;
@@ -67,10 +67,7 @@ pub fn temporary_seed_address(
     if !own.contains(&first) {
         return None;
     }
-    let topology = match observed.databases.get(&cluster.name) {
-        Some(DatabaseView::Available(topology)) => Some(topology),
-        _ => None,
-    };
+    let topology = observed.topology(&cluster.name);
     let has_fully_joined = |topology: &Topology| {
         own.iter().all(|address| topology.members.contains_key(address))
             && topology.voters.keys().all(|address| own.contains(address))

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::stack::{Cluster, ExposeKind, Pool, Stack};
 
-use super::object::DesiredObject;
+use super::object::{DesiredObject, manifest_of};
 use super::{labels, members};
 
 /// Returns a headless Service for each pool, the client Service, and any NetworkPolicy and PodMonitor.
@@ -22,7 +22,8 @@ pub fn objects(stack: &Stack, cluster: &Cluster) -> BTreeMap<ObjectKey, DesiredO
     for pool in cluster.pools.values() {
         objects.extend([governing_service(stack, cluster, pool)]);
     }
-    objects.extend(inherited_services(stack, cluster));
+    let inherited = cluster.inherited.services.keys();
+    objects.extend(inherited.map(|name| inherited_service(stack, cluster, name)));
     objects.extend(client_service(stack, cluster));
     objects.extend(network_policy::object(stack, cluster));
     objects.extend(metrics::pod_monitor(stack, cluster));
@@ -37,17 +38,11 @@ fn service_port(port: &Port) -> Value {
 /// reach each other to become ready.
 fn governing_service(stack: &Stack, cluster: &Cluster, pool: &Pool) -> (ObjectKey, DesiredObject) {
     let names = stack.pool_names(cluster, pool);
-    let name = &names.service;
+
     let workload = members::workload(stack, cluster, pool);
     let ports: Vec<Value> = workload.ports.iter().map(service_port).collect();
-    let manifest = json!({
-        "apiVersion": Kind::Service.api_version(),
-        "kind": Kind::Service.as_str(),
-        "metadata": {
-            "name": name,
-            "namespace": stack.namespace,
-            "labels": labels::for_pool(stack, cluster, pool),
-        },
+    let key = ObjectKey::namespaced(Kind::Service, &stack.namespace, &names.service);
+    let fields = json!({
         "spec": {
             "type": "ClusterIP",
             "clusterIP": "None",
@@ -56,8 +51,8 @@ fn governing_service(stack: &Stack, cluster: &Cluster, pool: &Pool) -> (ObjectKe
             "ports": ports,
         },
     });
+    let manifest = manifest_of(&key, labels::for_pool(stack, cluster, pool), fields);
     let summary = format!("DNS names for the {}s", workload.title);
-    let key = ObjectKey::namespaced(Kind::Service, &stack.namespace, name);
     (key, DesiredObject::new(manifest, summary))
 }
 
@@ -77,29 +72,21 @@ fn client_service(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, Desire
     if let ExposeKind::NodePort(Some(node_port)) = cluster.expose.kind {
         first["nodePort"] = json!(node_port);
     }
-    let mut manifest = json!({
-        "apiVersion": Kind::Service.api_version(),
-        "kind": Kind::Service.as_str(),
-        "metadata": {
-            "name": cluster.name,
-            "namespace": stack.namespace,
-            "labels": labels::for_cluster(stack, cluster),
-        },
+    let key = client_key(stack, cluster);
+    let fields = json!({
         "spec": {
             "type": kind,
             "selector": labels::serving_selector(stack, cluster),
             "ports": service_ports,
         },
     });
+    let mut manifest = manifest_of(&key, labels::for_cluster(stack, cluster), fields);
     if !cluster.expose.annotations.is_empty() {
         manifest["metadata"]["annotations"] = json!(cluster.expose.annotations);
     }
     let summary = format!("client access, {}", describe_ports(cluster.expose.kind, &ports));
     let exposes = cluster.expose.kind != ExposeKind::ClusterIp;
-    Some((
-        client_key(stack, cluster),
-        DesiredObject { exposes, ..DesiredObject::new(manifest, summary) },
-    ))
+    Some((key, DesiredObject { exposes, ..DesiredObject::new(manifest, summary) }))
 }
 
 pub fn client_key(stack: &Stack, cluster: &Cluster) -> ObjectKey {
@@ -127,27 +114,20 @@ fn describe_ports(kind: ExposeKind, ports: &[(ClientProtocol, Port)]) -> String 
     }
 }
 
-/// Returns the Services that an imported cluster keeps, so that its clients need no new address.
-fn inherited_services<'a>(
-    stack: &'a Stack,
-    cluster: &'a Cluster,
-) -> impl Iterator<Item = (ObjectKey, DesiredObject)> + 'a {
-    cluster.inherited.services.iter().map(move |(name, service)| {
-        let mut manifest = json!({
-            "apiVersion": Kind::Service.api_version(),
-            "kind": Kind::Service.as_str(),
-            "metadata": { "name": name, "namespace": stack.namespace, "labels": labels::for_cluster(stack, cluster) },
-            "spec": service.spec,
-        });
-        if !service.annotations.is_empty() {
-            manifest["metadata"]["annotations"] = json!(service.annotations);
-        }
-        // Members must resolve each other's names before they are ready.
-        if cluster.pools.values().any(|pool| stack.pool_names(cluster, pool).service == *name) {
-            manifest["spec"]["publishNotReadyAddresses"] = json!(true);
-        }
-        let kind = service.spec["type"].as_str().unwrap_or("ClusterIP");
-        let object = DesiredObject { exposes: kind != "ClusterIP", ..DesiredObject::new(manifest, format!("inherited, {kind}")) };
-        (ObjectKey::namespaced(Kind::Service, &stack.namespace, name), object)
-    })
+/// Returns a Service that an imported cluster keeps, so that its clients need no new address.
+fn inherited_service(stack: &Stack, cluster: &Cluster, name: &str) -> (ObjectKey, DesiredObject) {
+    let service = &cluster.inherited.services[name];
+    let key = ObjectKey::namespaced(Kind::Service, &stack.namespace, name);
+    let labels = labels::for_cluster(stack, cluster);
+    let mut manifest = manifest_of(&key, labels, json!({ "spec": service.spec }));
+    if !service.annotations.is_empty() {
+        manifest["metadata"]["annotations"] = json!(service.annotations);
+    }
+    // Members must resolve each other's names before they are ready.
+    if cluster.pools.values().any(|pool| stack.pool_names(cluster, pool).service == name) {
+        manifest["spec"]["publishNotReadyAddresses"] = json!(true);
+    }
+    let kind = service.spec["type"].as_str().unwrap_or("ClusterIP");
+    let object = DesiredObject::new(manifest, format!("inherited, {kind}"));
+    (key, DesiredObject { exposes: kind != "ClusterIP", ..object })
 }

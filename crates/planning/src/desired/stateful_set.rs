@@ -13,7 +13,7 @@ use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{Cluster, Pool, Stack, Storage};
 use tsinfra_model::wording::count;
 
-use super::object::DesiredObject;
+use super::object::{DesiredObject, manifest_of};
 use super::storage::TierHosts;
 use super::{certificates, labels, members, pending_restart, pod, protection, seed, spread};
 
@@ -47,13 +47,8 @@ pub fn object(
     let patch_conflicts = pod::patch::apply(&mut template, pool, workload.container);
     pod::registry::redirect(stack, &mut template);
     let images = Vec::from_iter(pod::registry::of_template(&template)).join(", ");
-    let mut manifest = json!({
-        "apiVersion": Kind::StatefulSet.api_version(),
-        "kind": Kind::StatefulSet.as_str(),
+    let fields = json!({
         "metadata": {
-            "name": key.name,
-            "namespace": stack.namespace,
-            "labels": labels::for_pool(stack, cluster, pool),
             "annotations": annotations(stack, observed, cluster, pool),
         },
         "spec": {
@@ -71,6 +66,7 @@ pub fn object(
             "volumeClaimTemplates": claims(stack, cluster, pool),
         },
     });
+    let mut manifest = manifest_of(&key, labels::for_pool(stack, cluster, pool), fields);
     manifest["spec"]["template"] = template;
     spread::constraints::add(&mut manifest, observed, (cluster, pool), &key);
     let volumes = pool.storage().map(|(content, storage)| {

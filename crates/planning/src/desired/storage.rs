@@ -14,7 +14,7 @@ use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{LocalVolume, Reclaim, Stack, Tier, TierKind, VolumeBindingMode};
 
 use super::labels;
-use super::object::DesiredObject;
+use super::object::{DesiredObject, manifest_of};
 
 pub fn objects(
     stack: &Stack,
@@ -150,11 +150,9 @@ fn class(stack: &Stack, tier: &Tier) -> Option<(ObjectKey, DesiredObject)> {
             (provisioner.as_str(), parameters, *expandable, *binding, provisioner.as_str())
         }
     };
-    let name = stack.storage_class(tier);
-    let mut manifest = json!({
-        "apiVersion": Kind::StorageClass.api_version(),
-        "kind": Kind::StorageClass.as_str(),
-        "metadata": { "name": name, "labels": labels::for_tier(stack, &tier.name) },
+
+    let key = ObjectKey::cluster_scoped(Kind::StorageClass, stack.storage_class(tier));
+    let fields = json!({
         "provisioner": provisioner,
         "reclaimPolicy": policy(tier.reclaim),
         "volumeBindingMode": match binding {
@@ -163,6 +161,7 @@ fn class(stack: &Stack, tier: &Tier) -> Option<(ObjectKey, DesiredObject)> {
         },
         "allowVolumeExpansion": expandable,
     });
+    let mut manifest = manifest_of(&key, labels::for_tier(stack, &tier.name), fields);
     if !parameters.is_empty() {
         manifest["parameters"] = json!(parameters);
     }
@@ -171,8 +170,7 @@ fn class(stack: &Stack, tier: &Tier) -> Option<(ObjectKey, DesiredObject)> {
         manifest["metadata"]["annotations"] = json!({ ANNOTATION_CURRENT_ADDRESS: address });
     }
     let summary = format!("tier `{}`: {what}, {}", address.name(), policy(tier.reclaim));
-    let object = DesiredObject::new(manifest, summary);
-    Some((ObjectKey::cluster_scoped(Kind::StorageClass, name), object))
+    Some((key, DesiredObject::new(manifest, summary)))
 }
 
 fn volume_name(stack: &Stack, tier: &Tier, volume: &LocalVolume) -> String {
@@ -185,11 +183,8 @@ fn persistent_volume(
     tier: &Tier,
     volume: &LocalVolume,
 ) -> (ObjectKey, DesiredObject) {
-    let name = volume_name(stack, tier, volume);
-    let manifest = json!({
-        "apiVersion": Kind::PersistentVolume.api_version(),
-        "kind": Kind::PersistentVolume.as_str(),
-        "metadata": { "name": name, "labels": labels::for_tier(stack, &tier.name) },
+    let key = ObjectKey::cluster_scoped(Kind::PersistentVolume, volume_name(stack, tier, volume));
+    let fields = json!({
         "spec": {
             "capacity": { "storage": volume.capacity.to_string() },
             "accessModes": ["ReadWriteOnce"],
@@ -200,9 +195,9 @@ fn persistent_volume(
             "nodeAffinity": node_affinity(&volume.node),
         },
     });
+    let manifest = manifest_of(&key, labels::for_tier(stack, &tier.name), fields);
     let summary = format!("{} ({}) on {}", volume.path, volume.capacity, volume.node);
-    let object = DesiredObject::new(manifest, summary);
-    (ObjectKey::cluster_scoped(Kind::PersistentVolume, name), object)
+    (key, DesiredObject::new(manifest, summary))
 }
 
 fn node_affinity(node: &str) -> Value {

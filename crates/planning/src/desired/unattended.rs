@@ -26,7 +26,7 @@ use tsinfra_model::wording::seconds;
 use self::object_keys::RBAC_GROUP;
 pub use self::object_keys::{cron_job_key, key, keys};
 use super::labels;
-use super::object::DesiredObject;
+use super::object::{DesiredObject, manifest_of};
 use super::pod::registry;
 
 /// The label of the runs' pods. Its value is the stack's name. The pods have no stack label, so they never count as members.
@@ -48,14 +48,8 @@ const DEADLINE_SECONDS: u64 = 86_400;
 pub(super) fn objects(stack: &Stack, observed: &Observed) -> Vec<(ObjectKey, DesiredObject)> {
     let Some(unattended) = &stack.unattended else { return Vec::new() };
     let key = |kind: Kind| key(kind, &stack.namespace, &stack.name);
-    let object = |kind: Kind, mut manifest: Value, summary: String| {
-        manifest["apiVersion"] = json!(kind.api_version());
-        manifest["kind"] = json!(kind.as_str());
-        manifest["metadata"]["name"] = json!(key(kind).name);
-        manifest["metadata"]["labels"] = json!(labels::for_stack(stack));
-        if kind.is_namespaced() {
-            manifest["metadata"]["namespace"] = json!(stack.namespace);
-        }
+    let object = |kind: Kind, fields: Value, summary: String| {
+        let manifest = manifest_of(&key(kind), labels::for_stack(stack), fields);
         (key(kind), DesiredObject::new(manifest, summary))
     };
     let account = key(Kind::ServiceAccount).name;

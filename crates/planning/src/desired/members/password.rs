@@ -10,7 +10,7 @@ use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Cluster, Stack};
 
 use crate::desired::labels;
-use crate::desired::object::DesiredObject;
+use crate::desired::object::{DesiredObject, manifest_of};
 
 /// Returns the key of a cluster's `credentials` Secret, if the stack sets `generate`.
 pub fn key(stack: &Stack, cluster: &Cluster) -> Option<ObjectKey> {
@@ -26,17 +26,13 @@ pub fn object(
 ) -> Option<(ObjectKey, DesiredObject)> {
     let key = key(stack, cluster).filter(|key| !observed.objects.contains_key(key))?;
     let (user, _) = driver(cluster.engine).info().default_login;
-    let manifest = json!({
-        "apiVersion": Kind::Secret.api_version(),
-        "kind": Kind::Secret.as_str(),
+    let fields = json!({
         "type": "Opaque",
         "metadata": {
-            "name": key.name,
-            "namespace": stack.namespace,
-            "labels": labels::for_cluster(stack, cluster),
             "annotations": { ANNOTATION_PASSWORD_FOR: user },
         },
     });
+    let manifest = manifest_of(&key, labels::for_cluster(stack, cluster), fields);
     Some((key, DesiredObject::new(manifest, format!("a random password for `{user}`"))))
 }
 

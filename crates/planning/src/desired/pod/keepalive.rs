@@ -4,14 +4,14 @@
 //! sender's wait, by default after 2 hours.
 
 use db_engine::cluster::version_numbers;
-use db_engine::drivers::driver;
+
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 
-use crate::desired::pending_restart;
+use crate::desired::{members, pending_restart};
 
 /// The first releases in which a pod may set these parameters. An older kubelet rejects the pod. See "Safe and Unsafe Sysctls"
 /// in <https://kubernetes.io/docs/tasks/administer-cluster/sysctl-cluster/>.
@@ -39,7 +39,7 @@ pub(in crate::desired) fn add(
     set: &ObjectKey,
 ) {
     let template = &mut manifest["spec"]["template"];
-    if !replicates(cluster)
+    if !members::has_replication(cluster)
         || pool.pod.patch.sets_sysctls()
         || template["spec"]["hostNetwork"] == true
     {
@@ -61,14 +61,10 @@ pub(in crate::desired) fn add(
     }
 }
 
-fn replicates(cluster: &Cluster) -> bool {
-    driver(cluster.engine).info().replication.is_some()
-}
-
 /// True if a tsinfra upgrade may add the parameters to a template of the stack. New pods need the Nodes for other checks too.
 pub fn needs_nodes(stack: &Stack, observed: &Observed) -> bool {
     observed.of_kind(Kind::Node).next().is_none()
-        && stack.clusters.values().any(replicates)
+        && stack.clusters.values().any(members::has_replication)
         && observed.of_kind(Kind::StatefulSet).any(|(_, set)| !pending_restart::is_current(set))
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK, ObjectKey};
 use tsinfra_model::stack::{Cluster, Discovery, Pool, Stack};
 
-use crate::desired::object::DesiredObject;
+use crate::desired::object::{DesiredObject, manifest_of};
 use crate::desired::{certificates, labels, members};
 
 /// The name of the exporter's container port, unless the exporter shares a port that already has a name.
@@ -56,10 +56,7 @@ pub fn pod_monitor(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, Desir
         endpoints.insert(name, endpoint(stack, cluster, name, &exporter));
         ports.insert(exporter.port.to_string());
     }
-    let manifest = json!({
-        "apiVersion": key.kind.api_version(),
-        "kind": key.kind.as_str(),
-        "metadata": { "name": key.name, "namespace": stack.namespace, "labels": object_labels },
+    let fields = json!({
         "spec": {
             "selector": { "matchLabels": labels::cluster_selector(stack, cluster) },
             // The alerts and dashboards select members by these labels.
@@ -67,6 +64,7 @@ pub fn pod_monitor(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, Desir
             "podMetricsEndpoints": Vec::from_iter(endpoints.into_values()),
         },
     });
+    let manifest = manifest_of(&key, object_labels, fields);
     let summary = format!("Prometheus scrapes the members: {}", Vec::from_iter(ports).join(", "));
     Some((key, DesiredObject::new(manifest, summary)))
 }

@@ -7,7 +7,7 @@ use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TASK, ObjectKey};
 use tsinfra_model::stack::{Cluster, Stack, TrafficSource};
 use tsinfra_model::wording::count;
 
-use crate::desired::object::DesiredObject;
+use crate::desired::object::{DesiredObject, manifest_of};
 use crate::desired::{labels, members};
 
 pub fn key(stack: &Stack, cluster: &Cluster) -> Option<ObjectKey> {
@@ -45,16 +45,10 @@ pub fn object(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, DesiredObj
             ingress.push(json!({ "from": from, "ports": Vec::from_iter(ports) }));
         }
     }
-    let manifest = json!({
-        "apiVersion": key.kind.api_version(),
-        "kind": key.kind.as_str(),
-        "metadata": {
-            "name": key.name,
-            "namespace": stack.namespace,
-            "labels": labels::for_cluster(stack, cluster),
-        },
+    let fields = json!({
         "spec": { "podSelector": members, "policyTypes": ["Ingress"], "ingress": ingress },
     });
+    let manifest = manifest_of(&key, labels::for_cluster(stack, cluster), fields);
     Some((key, DesiredObject::new(manifest, format!("admits only {}", admitted.join("; ")))))
 }
 
