@@ -32,6 +32,7 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{Observed, foreign};
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 
+use self::model::PoolInput;
 pub use self::model::{Desired, DesiredCluster, DesiredPool};
 pub use self::object::DesiredObject;
 use self::storage::TierHosts;
@@ -62,8 +63,9 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
         objects.extend(budgets::objects(stack, cluster));
         objects.extend(certificates::object(stack, observed, cluster));
         for pool in cluster.pools.values() {
-            let (key, set) = stateful_set::object(stack, observed, (cluster, pool), &hosts);
-            objects.insert(key, set);
+            let set = &stack.stateful_set(&cluster.name, &pool.name);
+            let input = PoolInput { stack, observed, cluster, pool, set };
+            objects.insert(set.clone(), stateful_set::object(input, &hosts));
             for (_, storage) in pool.storage() {
                 tier_users.entry(storage.tier.clone()).or_default().insert(cluster.name.clone());
             }

@@ -54,7 +54,7 @@ pub(super) async fn check_lag(
         Ok(metrics) => metrics,
         Err(error) => return Ok(Some(format!("the replication lag is unknown: {error}"))),
     };
-    if let Some(member) = newly_unclean(context.plan, (database, topology), replicas, &metrics) {
+    if let Some(member) = newly_unclean(context.plan, database, topology, replicas, &metrics) {
         return Err(StepOutcome::Stale(format!(
             "{member} stopped uncleanly, so its replicas may be missing rows"
         )));
@@ -85,7 +85,8 @@ pub(super) async fn check_lag(
 /// Returns a member that a step copies data from, if that member had an unclean stop that the plan does not account for.
 fn newly_unclean<'a>(
     plan: &Plan,
-    (database, topology): (&DatabaseScope, &'a Topology),
+    database: &DatabaseScope,
+    topology: &'a Topology,
     replicas: GroupSelection<'_>,
     metrics: &Observed,
 ) -> Option<&'a str> {

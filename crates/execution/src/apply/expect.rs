@@ -66,13 +66,13 @@ pub async fn objects(
         None => return Ok(None),
     };
     let read_error = |read_error: ReadError| (first.clone(), read_error.into());
-    let (known, owner) = (&plan.basis.objects, (plan.stack.as_str(), plan.namespace.as_str()));
-    let mut now = world.observe(&snapshot::scope(owner.0, owner.1)).await.map_err(read_error)?;
+    let (known, stack, namespace) = (&plan.basis.objects, &*plan.stack, &*plan.namespace);
+    let mut now = world.observe(&snapshot::scope(stack, namespace)).await.map_err(read_error)?;
     let rest = snapshot::unlisted_scope(known, &now);
     if !rest.gets.is_empty() {
         now.objects.extend(world.observe(&rest).await.map_err(read_error)?.objects);
     }
-    Ok(snapshot::describe_changes(known, owner, &plan.inventory.pools, &now))
+    Ok(snapshot::describe_changes(known, (stack, namespace), &plan.inventory.pools, &now))
 }
 
 /// Checks the preconditions of all incomplete steps, before anything is written.
@@ -307,13 +307,13 @@ fn database_violation(expect: &Expect, cluster: &str, observed: &Observed) -> Op
         Expect::Idle { .. } => topology.busy_reason(),
         Expect::OnlyMoves { .. } => topology.busy_reason_ignoring_moves(),
         Expect::DatabaseUnreachable { .. } => Some("the database is responding again".to_owned()),
-        Expect::MemberLost { address, id, .. } => why_not_lost(topology, (name, address, *id)),
+        Expect::MemberLost { address, id, .. } => why_not_lost(topology, name, address, *id),
         _ => None,
     }
 }
 
 /// Describes why a member cannot be removed as failed: it runs again, is no longer listed, or another replica holder is down.
-fn why_not_lost(topology: &Topology, (name, address, id): (&str, &String, i64)) -> Option<String> {
+fn why_not_lost(topology: &Topology, name: &str, address: &String, id: i64) -> Option<String> {
     let Some(member) = topology.members.get(address).filter(|member| member.id == id) else {
         return Some(format!("the database no longer lists {name} with id {id}"));
     };

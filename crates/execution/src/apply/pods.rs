@@ -92,22 +92,21 @@ pub fn creation_error(set: &ObjectKey, observed: &Observed) -> Option<String> {
     Some(newest.message.clone())
 }
 
-/// Checks that a pod has restarted in place: it is ready, and its main container's start time differs from `since`.
-pub fn check_restarted(
-    (key, uid): (&ObjectKey, &str),
+/// Describes why a pod has not restarted in place yet. A restarted pod is ready, and its main
+/// container's start time differs from `since`.
+pub(super) fn why_not_restarted(
+    key: &ObjectKey,
+    uid: &str,
     since: Option<&str>,
     observed: &Observed,
-) -> Result<(), String> {
+) -> Option<String> {
     let Some(pod) = observed.objects.get(key).filter(|pod| pod.uid() == uid) else {
-        return Err(format!("pod {} was deleted or replaced", key.name));
+        return Some(format!("pod {} was deleted or replaced", key.name));
     };
     if let Some((_, why)) = why_pod_not_ready(key, pod, observed) {
-        return Err(why);
+        return Some(why);
     }
-    match pod.as_pod().started_at() {
-        now if now == since => Err(format!("{} has not restarted yet", key.name)),
-        _ => Ok(()),
-    }
+    (pod.as_pod().started_at() == since).then(|| format!("{} has not restarted yet", key.name))
 }
 
 /// The reason that a pod is not ready, with its rank (0 is the most informative). `None` if the pod is ready.

@@ -88,7 +88,7 @@ pub fn evaluate(until: &Until, observed: &Observed) -> StepProgress {
         Until::UidGone { object, uid } => uid_gone_progress(object, uid, observed),
         Until::Recreated { object, uid, set } => recreation_progress(object, uid, set, observed),
         Until::Restarted { object, uid, since } => {
-            progress_from_check(pods::check_restarted((object, uid), since.as_deref(), observed))
+            done_unless(pods::why_not_restarted(object, uid, since.as_deref(), observed))
         }
         Until::JobCompleted { object } => jobs::progress(object, observed),
         Until::PodsGone { object } => pod_deletion_progress(object, observed),
@@ -100,12 +100,18 @@ pub fn evaluate(until: &Until, observed: &Observed) -> StepProgress {
             join_progress(cluster, addresses, leaderless.as_deref(), observed)
         }
         Until::Expanded { claim, size } => expansion::progress(claim, size, observed),
-        Until::Database { cluster, fact } => progress_from_check(
-            observed_topology(cluster, observed).and_then(|topology| fact.check(topology)),
-        ),
-        Until::MemberRejoined { object, uid, cluster, address, since } => progress_from_check(
-            check_rejoined((object, uid), (cluster, address), since.as_deref(), observed),
-        ),
+        Until::Database { cluster, fact } => {
+            database_progress(cluster, observed, |topology| fact.check(topology).err())
+        }
+        // Pod readiness is not enough: a pod is ready before its member has caught up.
+        Until::MemberRejoined { object, uid, cluster, address, since } => {
+            match why_not_replaced(object, uid, observed) {
+                Some(why) => pending(0, 1, vec![why]),
+                None => database_progress(cluster, observed, |topology| {
+                    why_not_rejoined(topology, address, since.as_deref())
+                }),
+            }
+        }
     }
 }
 
@@ -240,57 +246,63 @@ fn release_progress(claim: &ObjectKey, volume: &ObjectKey, observed: &Observed) 
 
 /// Checks that the database no longer lists a removed member and is idle. A missing or unparsable response proves nothing.
 fn removal_progress(cluster: &str, address: &str, id: i64, observed: &Observed) -> StepProgress {
-    progress_from_check(observed_topology(cluster, observed).and_then(|topology| {
-        match topology.members.get(address) {
-            Some(member) if member.id == id => Err(format!(
-                "{} is {} and holds {}",
-                host(address),
-                member.status,
-                replica_count(member.regions, terms_for_member(&member.kind))
-            )),
-            _ => topology.busy_reason().map_or(Ok(()), Err),
-        }
-    }))
+    database_progress(cluster, observed, |topology| match topology.members.get(address) {
+        Some(member) if member.id == id => Some(format!(
+            "{} is {} and holds {}",
+            host(address),
+            member.status,
+            replica_count(member.regions, terms_for_member(&member.kind))
+        )),
+        _ => topology.busy_reason(),
+    })
 }
 
-fn progress_from_check(result: Result<(), String>) -> StepProgress {
-    result.map_or_else(|why| pending(0, 1, vec![why]), |()| StepProgress::Done)
+fn done_unless(reason_to_wait: Option<String>) -> StepProgress {
+    reason_to_wait.map_or(StepProgress::Done, |why| pending(0, 1, vec![why]))
 }
 
-fn observed_topology<'a>(cluster: &str, observed: &'a Observed) -> Result<&'a Topology, String> {
-    match observed.databases.get(cluster) {
-        None | Some(DatabaseView::Absent) => Err("no member is ready to query yet".to_owned()),
-        Some(DatabaseView::Unreachable { why }) => {
-            Err(format!("the database does not respond: {why}"))
-        }
-        Some(DatabaseView::Available(topology)) => Ok(topology),
+/// Returns `Done` if the database responds, and its topology gives no reason to wait.
+fn database_progress(
+    cluster: &str,
+    observed: &Observed,
+    reason_to_wait: impl FnOnce(&Topology) -> Option<String>,
+) -> StepProgress {
+    match observed.topology(cluster) {
+        Some(topology) => done_unless(reason_to_wait(topology)),
+        None => pending(0, 1, vec![why_no_topology(cluster, observed)]),
     }
 }
 
-/// Checks that a restarted member has rejoined its database. Pod readiness is not enough: a pod is ready before its member has
-/// caught up, and the database briefly reports the status from before the restart.
-fn check_rejoined(
-    (pod, uid): (&ObjectKey, &str),
-    (cluster, address): (&str, &str),
-    since: Option<&str>,
-    observed: &Observed,
-) -> Result<(), String> {
+fn why_no_topology(cluster: &str, observed: &Observed) -> String {
+    match observed.databases.get(cluster) {
+        Some(DatabaseView::Unreachable { why }) => format!("the database does not respond: {why}"),
+        _ => "no member is ready to query yet".to_owned(),
+    }
+}
+
+/// Describes why no serving pod has replaced the pod with this UID yet.
+fn why_not_replaced(pod: &ObjectKey, uid: &str, observed: &Observed) -> Option<String> {
     match observed.objects.get(pod) {
-        Some(live) if live.uid() == uid => return Err(format!("{} is stopping", pod.name)),
-        Some(live) if live.is_serving() => {}
+        Some(live) if live.uid() == uid => Some(format!("{} is stopping", pod.name)),
+        Some(live) if live.is_serving() => None,
         Some(live) => {
             let why = pods::why_pod_not_ready(pod, live, observed);
-            return Err(why.map_or_else(|| format!("{} is starting", pod.name), |(_, why)| why));
+            Some(why.map_or_else(|| format!("{} is starting", pod.name), |(_, why)| why))
         }
-        None => return Err(format!("{} does not exist yet", pod.name)),
+        None => Some(format!("{} does not exist yet", pod.name)),
     }
-    let topology = observed_topology(cluster, observed)?;
-    let member = topology.running(address)?;
-    if since.is_some() && member.since.as_deref() == since {
-        let name = host(address);
-        return Err(format!("the database has not detected the restart of {name} yet"));
+}
+
+/// Describes why a restarted member has not rejoined its database yet. The database briefly reports
+/// the status from before the restart.
+fn why_not_rejoined(topology: &Topology, address: &str, since: Option<&str>) -> Option<String> {
+    match topology.running(address) {
+        Err(why) => Some(why),
+        Ok(member) if since.is_some() && member.since.as_deref() == since => {
+            Some(format!("the database has not detected the restart of {} yet", host(address)))
+        }
+        Ok(_) => topology.busy_reason(),
     }
-    topology.busy_reason().map_or(Ok(()), Err)
 }
 
 /// Returns why members' pods are not ready, most informative first. Used when the database cannot be queried for the cause.
@@ -312,13 +324,10 @@ fn join_progress<'a>(
     leaderless: Option<&[String]>,
     observed: &Observed,
 ) -> StepProgress {
-    let topology = match observed_topology(cluster, observed) {
-        Ok(topology) => topology,
-        Err(why) => {
-            let mut reasons = why_unready(addresses, observed);
-            reasons.push(why);
-            return pending(0, addresses.len(), reasons);
-        }
+    let Some(topology) = observed.topology(cluster) else {
+        let mut reasons = why_unready(addresses, observed);
+        reasons.push(why_no_topology(cluster, observed));
+        return pending(0, addresses.len(), reasons);
     };
     let pods: BTreeMap<&str, (&ObjectKey, &LiveObject)> =
         observed.of_kind(Kind::Pod).map(|(key, pod)| (key.name.as_str(), (key, pod))).collect();

@@ -167,7 +167,8 @@ pub fn for_member(
     job: &ObjectKey,
     stack: &str,
     repository: &Repository,
-    (pod, volume): (&LiveObject, &StagingVolume),
+    pod: &LiveObject,
+    volume: &StagingVolume,
 ) -> Value {
     let mut manifest = for_repository(job, stack, repository, &inherited_spec(&pod.value));
     let name = &pod.value["metadata"]["name"];
@@ -178,21 +179,20 @@ pub fn for_member(
     spec["affinity"] =
         json!({ "podAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [beside] } });
     spec["tolerations"] = json!([{ "operator": "Exists" }]);
-    let push = |list: &mut Value, item: Value| {
-        list.as_array_mut().into_iter().for_each(|it| it.push(item.clone()))
-    };
-    push(
-        &mut spec["volumes"],
-        json!({ "name": "member", "persistentVolumeClaim": { "claimName": volume.claim } }),
-    );
+    let claim = json!({ "name": "member", "persistentVolumeClaim": { "claimName": volume.claim } });
+    push(&mut spec["volumes"], claim);
     let mut mount = json!({ "name": "member", "mountPath": VOLUME_MOUNT });
     if let Some(sub_path) = &volume.sub_path {
         mount["subPath"] = json!(sub_path);
     }
-    push(&mut spec["containers"][0]["volumeMounts"], mount);
-    push(
-        &mut spec["containers"][0]["env"],
-        variable("STAGING", &format!("{VOLUME_MOUNT}{}", volume.relative)),
-    );
+    let container = &mut spec["containers"][0];
+    push(&mut container["volumeMounts"], mount);
+    push(&mut container["env"], variable("STAGING", &format!("{VOLUME_MOUNT}{}", volume.relative)));
     manifest
+}
+
+fn push(list: &mut Value, item: Value) {
+    if let Some(items) = list.as_array_mut() {
+        items.push(item);
+    }
 }

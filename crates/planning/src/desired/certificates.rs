@@ -21,6 +21,7 @@ pub use tsinfra_model::stack::addresses::certificate_secret_name as name;
 use tsinfra_model::stack::{Cluster, Stack};
 
 pub use self::mount::key;
+use super::model::PoolInput;
 use super::object::{DesiredObject, manifest_of};
 use super::{labels, members};
 
@@ -94,12 +95,8 @@ fn issue(stack: &Stack, observed: &Observed, cluster: &Cluster) -> Option<Certif
 
 /// Returns the sequence number of the certificates that a StatefulSet's pods must use. The number is stored in the pod template,
 /// so changing it restarts the pods.
-fn issue_for_members(
-    stack: &Stack,
-    observed: &Observed,
-    cluster: &Cluster,
-    set: &ObjectKey,
-) -> Option<u64> {
+fn issue_for_members(input: PoolInput<'_>) -> Option<u64> {
+    let PoolInput { stack, observed, cluster, set, .. } = input;
     let CertificateIssue { number, renewed } = issue(stack, observed, cluster)?;
     let live = observed.objects.get(set).and_then(|live| template(&live.value));
     let existing = live.map(certificates::issue).filter(|existing| *existing >= renewed);
@@ -108,14 +105,10 @@ fn issue_for_members(
 
 /// Annotates a pod template with the certificate that its pods use. Members read certificates only at startup, so a different
 /// certificate must change the template.
-pub(super) fn annotate(
-    template: &mut Value,
-    stack: &Stack,
-    observed: &Observed,
-    (cluster, set): (&Cluster, &ObjectKey),
-) {
+pub(super) fn annotate(template: &mut Value, input: PoolInput<'_>) {
+    let PoolInput { stack, observed, cluster, set, .. } = input;
     let Some(secret) = mount::mounted_key(stack, cluster) else { return };
-    let issue = issue_for_members(stack, observed, cluster, set);
+    let issue = issue_for_members(input);
     let mut annotations = vec![
         (ANNOTATION_CERTIFICATES, issue.map(|it| it.to_string())),
         (ANNOTATION_EXTRA_NAMES, extra_names(cluster)),

@@ -10,10 +10,11 @@ use db_engine::cluster::{
 };
 use db_engine::drivers::driver;
 use db_engine::workload::{Port, Workload};
-use tsinfra_model::k8s::object::{LABEL_DOMAIN, LABEL_STACK, ObjectKey};
-use tsinfra_model::observed::{DatabaseScope, Observed, replication};
+use tsinfra_model::k8s::object::{LABEL_DOMAIN, LABEL_STACK};
+use tsinfra_model::observed::{DatabaseScope, replication};
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 
+use super::model::PoolInput;
 use super::{certificates, labels, secret_settings};
 
 /// Returns the DNS suffix of a pool's members.
@@ -174,12 +175,8 @@ pub fn default_ports(stack: &Stack, cluster: &Cluster) -> Vec<Port> {
 
 /// Returns whether a pool replicates synchronously or asynchronously: as the stack sets, or else as the pool or the cluster's
 /// other pools do now. `None` if the stack sets no mode and no existing pod template configures one.
-pub(super) fn durability(
-    stack: &Stack,
-    observed: &Observed,
-    cluster: &Cluster,
-    set: &ObjectKey,
-) -> Option<Durability> {
+pub(super) fn durability(input: PoolInput<'_>) -> Option<Durability> {
+    let PoolInput { stack, observed, cluster, set, .. } = input;
     let inherited = || {
         let own = observed.objects.get(set).map(|live| &live.value["spec"]["template"]);
         let orphan = || observed.pods_of(set).next().map(|(_, pod)| &*pod.value);

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::cluster::{Role, VolumeContent};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names::NameIndex;
-use tsinfra_model::observed::DatabaseScope;
-use tsinfra_model::stack::Reclaim;
+use tsinfra_model::observed::{DatabaseScope, Observed};
+use tsinfra_model::stack::{Cluster, Pool, Reclaim, Stack};
 
 use super::object::DesiredObject;
 use super::storage::TierHosts;
@@ -123,4 +123,15 @@ impl DesiredPool {
             .iter()
             .map(move |content| self.names.claim(&self.stateful_set, *content, ordinal))
     }
+}
+
+/// The inputs from which the StatefulSet of one pool is built.
+#[derive(Clone, Copy)]
+pub(super) struct PoolInput<'a> {
+    pub(super) stack: &'a Stack,
+    pub(super) observed: &'a Observed,
+    pub(super) cluster: &'a Cluster,
+    pub(super) pool: &'a Pool,
+    /// The key of the StatefulSet.
+    pub(super) set: &'a ObjectKey,
 }

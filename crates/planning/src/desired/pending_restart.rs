@@ -20,7 +20,7 @@ use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::Cluster;
 
 use self::online::{CONTROLLER_REVISION, OnlineChanges};
-use super::model::Desired;
+use super::model::{Desired, PoolInput};
 
 /// The current revision of tsinfra's pod templates. Raise it with any change that alters the template of an unchanged stack.
 const REVISION: &str = "5";
@@ -37,13 +37,9 @@ const REVISED_FIELDS: [&str; 7] = [
 ];
 
 /// Annotates a StatefulSet's manifest with tsinfra's template version, and the revisions of pods whose restart is deferred.
-pub(super) fn annotate(
-    manifest: &mut Value,
-    observed: &Observed,
-    cluster: &Cluster,
-    set: &ObjectKey,
-) {
-    let online = OnlineChanges::find(manifest, observed, cluster, set);
+pub(super) fn annotate(manifest: &mut Value, input: PoolInput<'_>) {
+    let PoolInput { observed, cluster, set, .. } = input;
+    let online = OnlineChanges::find(manifest, input);
     online.annotate(manifest, observed, set);
     let pending: BTreeSet<&str> = match observed.objects.get(set) {
         Some(live) => pending_revisions(manifest, cluster, live, &online),
@@ -85,8 +81,8 @@ fn pending_revisions<'a>(
     if changed.is_empty() {
         return pending;
     }
-    let templates = (&manifest["spec"]["template"], &live.value["spec"]["template"]);
-    if is_current || !changed.iter().all(|path| is_revised(cluster, templates, path)) {
+    let (wanted, current) = (&manifest["spec"]["template"], &live.value["spec"]["template"]);
+    if is_current || !changed.iter().all(|path| is_revised(cluster, wanted, current, path)) {
         return BTreeSet::new();
     }
     pending.extend(online::revisions(&live.value).chain(live.as_set().update_revision()));
@@ -104,11 +100,11 @@ fn is_outdated_orphan(manifest: &Value, cluster: &Cluster, pod: &LiveObject) -> 
     changed.retain(|path| !pod.as_pod().is_redirected_probe(path));
     !changed.is_empty()
         && PodView(template).patch_digest() == pod.as_pod().patch_digest()
-        && changed.iter().all(|path| is_revised(cluster, (template, &pod.value), path))
+        && changed.iter().all(|path| is_revised(cluster, template, &pod.value, path))
 }
 
 /// True if a pod template differs at `path` because tsinfra was upgraded, not because the stack was edited.
-fn is_revised(cluster: &Cluster, (wanted, live): (&Value, &Value), path: &str) -> bool {
+fn is_revised(cluster: &Cluster, wanted: &Value, live: &Value, path: &str) -> bool {
     if path.starts_with(".spec.securityContext.sysctls") {
         return true;
     }

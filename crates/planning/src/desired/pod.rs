@@ -64,7 +64,7 @@ pub fn template(
     // `json!` copies its arguments, so large values are moved in afterwards.
     spec["containers"] = vec![container(cluster, pool, &names, workload)].into();
     spec["volumes"] = volumes(stack, cluster, workload).into();
-    let check = data_check(stack, (cluster, pool), &names, workload);
+    let check = data_check(stack, cluster, pool, &names, workload);
     let first: Vec<Value> =
         check.into_iter().chain(init_container(cluster, pool, &names, workload)).collect();
     if !first.is_empty() {
@@ -240,7 +240,8 @@ fn init_container(
 /// members may start empty.
 fn data_check(
     stack: &Stack,
-    (cluster, pool): (&Cluster, &Pool),
+    cluster: &Cluster,
+    pool: &Pool,
     names: &ResourceNames,
     workload: &Workload,
 ) -> Option<Value> {

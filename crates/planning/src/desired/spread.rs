@@ -12,6 +12,7 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{Pool, Stack, Tier, TierKind};
 
+use super::model::PoolInput;
 use super::storage::{
     TierHosts, hostname, {self},
 };
@@ -20,12 +21,8 @@ use super::storage::{
 const PREFERRED: &str = "ScheduleAnyway";
 
 /// Returns the `whenUnsatisfiable` value of a pool's topology spread constraint.
-pub(super) fn when_unsatisfiable(
-    stack: &Stack,
-    observed: &Observed,
-    (pool, set): (&Pool, &ObjectKey),
-    hosts: &TierHosts,
-) -> &'static str {
+pub(super) fn when_unsatisfiable(input: PoolInput<'_>, hosts: &TierHosts) -> &'static str {
+    let PoolInput { stack, observed, pool, set, .. } = input;
     let is_preferred = is_preferred_already(observed, set)
         || must_share_nodes(stack, pool, hosts)
         || volumes_violate_spread(observed, pool, set);

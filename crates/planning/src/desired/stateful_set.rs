@@ -6,50 +6,47 @@ use db_engine::cluster::{ClusterSpec, VolumeContent};
 use db_engine::drivers::driver;
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{
-    ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, Kind, ObjectKey, tier_address_annotation,
+    ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, tier_address_annotation,
 };
-use tsinfra_model::observed::Observed;
+
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{Cluster, Pool, Stack, Storage};
 use tsinfra_model::wording::count;
 
+use super::model::PoolInput;
 use super::object::{DesiredObject, manifest_of};
 use super::storage::TierHosts;
 use super::{certificates, labels, members, pending_restart, pod, protection, seed, spread};
 
-pub fn object(
-    stack: &Stack,
-    observed: &Observed,
-    (cluster, pool): (&Cluster, &Pool),
-    hosts: &TierHosts,
-) -> (ObjectKey, DesiredObject) {
+pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
+    let PoolInput { stack, observed, cluster, pool, set } = input;
     let names = stack.pool_names(cluster, pool);
-    let key = stack.stateful_set(&cluster.name, &pool.name);
-    let durability = members::durability(stack, observed, cluster, &key);
+
+    let durability = members::durability(input);
     let spec = ClusterSpec { durability, ..members::spec(stack, cluster) };
     let workload = members::workload_for(&spec, stack, cluster, pool);
-    let spread = spread::when_unsatisfiable(stack, observed, (pool, &key), hosts);
+    let spread = spread::when_unsatisfiable(input, hosts);
     let mut template = pod::template(stack, cluster, pool, &workload, spread);
     seed::add_cluster_id(&mut template, stack, cluster);
     // Kubernetes also stores the account in a second field, and restores `serviceAccountName` from it if that is
     // merely omitted.
     const ACCOUNT: &str = ".spec.template.spec.serviceAccountName";
-    let had_account = observed.objects.get(&key).map(|live| live.own_fields(&Value::Null));
+    let had_account = observed.objects.get(set).map(|live| live.own_fields(&Value::Null));
     if had_account.is_some_and(|fields| fields.contains(ACCOUNT))
         && pool.pod.identity.service_account.is_none()
     {
         template["spec"]["serviceAccountName"] = json!("default");
     }
     if workload.certificates.is_some() {
-        certificates::annotate(&mut template, stack, observed, (cluster, &key));
+        certificates::annotate(&mut template, input);
     }
-    pod::drop_capabilities(&mut template, observed, &key);
+    pod::drop_capabilities(&mut template, observed, set);
     let patch_conflicts = pod::patch::apply(&mut template, pool, workload.container);
     pod::registry::redirect(stack, &mut template);
     let images = Vec::from_iter(pod::registry::of_template(&template)).join(", ");
     let fields = json!({
         "metadata": {
-            "annotations": annotations(stack, observed, cluster, pool),
+            "annotations": annotations(input),
         },
         "spec": {
             "replicas": pool.nodes,
@@ -66,9 +63,9 @@ pub fn object(
             "volumeClaimTemplates": claims(stack, cluster, pool),
         },
     });
-    let mut manifest = manifest_of(&key, labels::for_pool(stack, cluster, pool), fields);
+    let mut manifest = manifest_of(set, labels::for_pool(stack, cluster, pool), fields);
     manifest["spec"]["template"] = template;
-    spread::constraints::add(&mut manifest, observed, (cluster, pool), &key);
+    spread::constraints::add(&mut manifest, input);
     let volumes = pool.storage().map(|(content, storage)| {
         let purpose = match content {
             VolumeContent::Data => "",
@@ -82,26 +79,22 @@ pub fn object(
         count(pool.nodes as usize, workload.title),
         volumes.collect::<Vec<_>>().join(" and "),
     );
-    let mut manifest = match seed::temporary_seed_address(stack, observed, (cluster, pool), &key) {
+    let mut manifest = match seed::temporary_seed_address(stack, observed, (cluster, pool), set) {
         Some(other) => {
             let variable = driver(cluster.engine).info().seed_variable.unwrap_or_default();
             seed::with_seed_address(&manifest, variable, &other)
         }
         None => manifest,
     };
-    pod::keepalive::add(&mut manifest, observed, cluster, pool, &key);
-    pending_restart::annotate(&mut manifest, observed, cluster, &key);
-    (key, DesiredObject { patch_conflicts, ..DesiredObject::new(manifest, summary) })
+    pod::keepalive::add(&mut manifest, input);
+    pending_restart::annotate(&mut manifest, input);
+    DesiredObject { patch_conflicts, ..DesiredObject::new(manifest, summary) }
 }
 
 /// Returns the StatefulSet annotations that record deletion protection and the current names of a renamed pool or tier. They are
 /// a backup in case the stack's state is lost.
-fn annotations(
-    stack: &Stack,
-    observed: &Observed,
-    cluster: &Cluster,
-    pool: &Pool,
-) -> BTreeMap<&'static str, String> {
+fn annotations(input: PoolInput<'_>) -> BTreeMap<&'static str, String> {
+    let PoolInput { stack, observed, cluster, pool, .. } = input;
     let protect = protection::is_desired(stack, observed, cluster);
     let mut annotations = BTreeMap::from([(ANNOTATION_PROTECT, protect.to_string())]);
     let original = ResourceAddress::pool(&cluster.name, &pool.name);

@@ -90,7 +90,7 @@ pub(super) async fn create_all(
             check_claims(run, &claims, nodes.len()).await?;
             for JobHost { pod, process, volume } in members {
                 let key = job::key(namespace, &process.pod.name);
-                let manifest = job::for_member(&key, stack, repository, (pod, &volume));
+                let manifest = job::for_member(&key, stack, repository, pod, &volume);
                 workers.push(create(run, key, manifest, Some(process)).await?);
             }
         }

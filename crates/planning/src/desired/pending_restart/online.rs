@@ -15,6 +15,8 @@ use tsinfra_model::k8s::views::{PodView, StatefulSetView};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::Cluster;
 
+use crate::desired::model::PoolInput;
+
 /// The pod label that holds the revision of the template that the pod was created from.
 pub(super) const CONTROLLER_REVISION: &str = "controller-revision-hash";
 
@@ -33,12 +35,8 @@ pub(super) struct OnlineChanges(Vec<String>);
 
 impl OnlineChanges {
     /// Finds the added and changed online settings. Finds none unless every member of the pool can receive a statement.
-    pub(super) fn find(
-        manifest: &Value,
-        observed: &Observed,
-        cluster: &Cluster,
-        set: &ObjectKey,
-    ) -> Self {
+    pub(super) fn find(manifest: &Value, input: PoolInput<'_>) -> Self {
+        let PoolInput { observed, cluster, set, .. } = input;
         // `updateRevision` is stale until the controller has observed the current generation.
         let live = observed
             .objects

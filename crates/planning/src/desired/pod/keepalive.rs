@@ -6,11 +6,12 @@
 use db_engine::cluster::version_numbers;
 
 use serde_json::{Value, json};
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::{LiveObject, Observed};
-use tsinfra_model::stack::{Cluster, Pool, Stack};
+use tsinfra_model::stack::Stack;
 
+use crate::desired::model::PoolInput;
 use crate::desired::{members, pending_restart};
 
 /// The first releases in which a pod may set these parameters. An older kubelet rejects the pod. See "Safe and Unsafe Sysctls"
@@ -31,13 +32,8 @@ fn sysctls() -> Value {
 ///
 /// Only a new template, or one that a tsinfra upgrade revises, depends on the Nodes. Any other template keeps what it has, so
 /// that a change of the Nodes restarts no member.
-pub(in crate::desired) fn add(
-    manifest: &mut Value,
-    observed: &Observed,
-    cluster: &Cluster,
-    pool: &Pool,
-    set: &ObjectKey,
-) {
+pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
+    let PoolInput { observed, cluster, pool, set, .. } = input;
     let template = &mut manifest["spec"]["template"];
     if !members::has_replication(cluster)
         || pool.pod.patch.sets_sysctls()

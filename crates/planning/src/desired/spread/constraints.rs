@@ -9,26 +9,23 @@ use tsinfra_model::k8s::object::{
 };
 use tsinfra_model::k8s::views::{PodView, StatefulSetView, containers_mut};
 use tsinfra_model::observed::Observed;
-use tsinfra_model::stack::{Cluster, Pool, Spread};
+use tsinfra_model::stack::Spread;
 
 use super::layout::{PoolLayout, domain, required_rules};
+use crate::desired::model::PoolInput;
 
 /// The environment variable with the zone of the pod's node.
 const ZONE_VARIABLE: &str = "POD_ZONE";
 
 /// Adds the spread rules to a StatefulSet's manifest, which already has the constraint on host names.
-pub(in crate::desired) fn add(
-    manifest: &mut Value,
-    observed: &Observed,
-    (cluster, pool): (&Cluster, &Pool),
-    set: &ObjectKey,
-) {
+pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
+    let PoolInput { observed, cluster, pool, set, .. } = input;
     let selector = manifest["spec"]["selector"].clone();
     let term = |key: &str| json!({ "topologyKey": key, "labelSelector": selector });
     let live = live_template(observed, set);
-    let (is_zone_required, shares_nodes) = match cluster.spread {
-        Some(Spread::Zone) => zone_policy(observed, (&cluster.name, set), manifest),
-        _ => (false, false),
+    let ZonePolicy { is_required: is_zone_required, shares_nodes } = match cluster.spread {
+        Some(Spread::Zone) => zone_policy(input, manifest),
+        _ => ZonePolicy::default(),
     };
     let template = &mut manifest["spec"]["template"];
     // A second topology spread constraint would not do: the scheduler does not score nodes that lack its label.
@@ -92,13 +89,17 @@ pub fn selected_zone(template: PodView<'_>) -> Option<&str> {
     template.node_selector()?.get(LABEL_ZONE)?.as_str()
 }
 
-/// Decides whether the zone constraint can be required, and whether members must then be allowed to share a node.
-fn zone_policy(
-    observed: &Observed,
-    (cluster, set): (&str, &ObjectKey),
-    manifest: &Value,
-) -> (bool, bool) {
-    let layout = PoolLayout::new(observed, cluster, set, manifest);
+#[derive(Default)]
+struct ZonePolicy {
+    /// True if the zone constraint can be required.
+    is_required: bool,
+    /// True if members must be allowed to share a node.
+    shares_nodes: bool,
+}
+
+fn zone_policy(input: PoolInput<'_>, manifest: &Value) -> ZonePolicy {
+    let PoolInput { observed, cluster, set, .. } = input;
+    let layout = PoolLayout::new(observed, &cluster.name, set, manifest);
     let live = live_template(observed, set).filter(|_| is_applied(observed, set, Spread::Zone));
     let was_required = live.is_none_or(|live| {
         let rules = required_rules(live, manifest["spec"].get("selector"));
@@ -108,7 +109,7 @@ fn zone_policy(
     let replicas = observed.objects.get(set).and_then(|it| it.as_set().replicas());
     let is_shrinking = live.is_some() && replicas > StatefulSetView(manifest).replicas();
     if is_shrinking || layout.eligible_nodes().next().is_none() {
-        return (was_required, false);
+        return ZonePolicy { is_required: was_required, shares_nodes: false };
     }
     // Tightening the rules restarts every member, which is worthwhile only if there are members to place.
     let mut added =
@@ -118,7 +119,8 @@ fn zone_policy(
     let is_required = zones.can_be_even() && (was_required || places_members);
     // Once a volume is in a zone, a free node in another zone can keep its member Pending.
     let is_relaxed_now = was_required && !is_required;
-    (is_required, (places_members || is_relaxed_now) && zones.needs_shared_nodes())
+    let shares_nodes = (places_members || is_relaxed_now) && zones.needs_shared_nodes();
+    ZonePolicy { is_required, shares_nodes }
 }
 
 /// The zones that a pool can use, and the members that their volumes tie to each zone.

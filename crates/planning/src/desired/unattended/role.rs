@@ -78,13 +78,13 @@ fn is_needed(stack: &Stack, repair: Repair, resource: &str, verb: &str) -> bool 
 
 /// Names the resources that the rules can change, for the person who reviews the plan.
 pub(super) fn summary(rules: &[PolicyRule]) -> String {
-    let part = |(action, verbs): (&str, &[&str])| {
+    let clause = |action: &str, verbs: &[&str]| {
         let granting = rules.iter().filter(|rule| rule.verbs.iter().any(|it| verbs.contains(it)));
         let resources = Vec::from_iter(BTreeSet::from_iter(granting.map(|rule| rule.resource)));
         (!resources.is_empty()).then(|| format!("can {action} {}", resources.join(", ")))
     };
-    let actions = [("write", &["create", "patch", "update"][..]), ("delete", &["delete"])];
-    let parts: Vec<String> = actions.into_iter().filter_map(part).collect();
+    let parts = [clause("write", &["create", "patch", "update"]), clause("delete", &["delete"])];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
     if parts.is_empty() { "read-only".to_owned() } else { parts.join("; ") }
 }
 
