@@ -144,6 +144,27 @@ impl BackupSummary {
     }
 }
 
+/// The reason that a catalog has no single backup to restore.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BackupChoiceError {
+    #[error("backup {id} does not exist. {repository} has {known}")]
+    UnknownId { id: String, repository: String, known: String },
+    #[error(
+        "{repository} has the backups of several clusters. Set `at` to one of their IDs. The newest \
+         are {newest}"
+    )]
+    SeveralClusters { repository: String, newest: String },
+    #[error("{repository} has no backup{origin}")]
+    NoBackup { repository: String, origin: String },
+    /// After a loss, the newest backup can be that of an empty replacement cluster.
+    #[error(
+        "the newest backup, {}, has {} values, but backup {} of an earlier cluster has {}. Choose one \
+         of them with `at` or --at",
+        newest.id, newest.values, earlier.id, earlier.values
+    )]
+    EarlierIsLarger { newest: Box<BackupSummary>, earlier: Box<BackupSummary> },
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
     pub snapshots: Vec<ResticSnapshot>,
@@ -191,16 +212,13 @@ impl Catalog {
     }
 
     /// Selects the backup to restore.
-    ///
-    /// # Errors
-    /// The problem and its fix.
-    pub fn select(&self, source: &RestoreSource) -> Result<BackupSummary, String> {
+    pub fn select(&self, source: &RestoreSource) -> Result<BackupSummary, BackupChoiceError> {
         let (mut backups, repository) = (self.backups(), source.repository.title());
         if let Some(id) = &source.id {
             let newest: Vec<&str> = backups.iter().rev().map(|it| it.id.as_str()).collect();
             let known =
                 if newest.is_empty() { "no backups".to_owned() } else { summarize_names(&newest) };
-            let missing = format!("backup {id} does not exist. {repository} has {known}");
+            let missing = BackupChoiceError::UnknownId { id: id.clone(), repository, known };
             return backups.into_iter().find(|it| it.id == *id).ok_or(missing);
         }
         let maker = |it: &BackupSummary| (it.series.stack.clone(), it.series.name.clone());
@@ -210,26 +228,22 @@ impl Catalog {
             let all = newest
                 .iter()
                 .map(|((stack, name), id)| format!("{id} (backup.{name} of stack `{stack}`)"));
-            let all = all.collect::<Vec<_>>().join(", ");
-            return Err(format!(
-                "{repository} has the backups of several clusters. Set `at` to one of their IDs. The newest are {all}"
-            ));
+            let newest = all.collect::<Vec<_>>().join(", ");
+            return Err(BackupChoiceError::SeveralClusters { repository, newest });
         }
-        let of = source
-            .made_by
-            .iter()
-            .map(|(stack, name)| format!(" from backup.{name} of stack `{stack}`"));
-        let none = || format!("{repository} has no backup{}", of.collect::<String>());
-        let newest = backups.pop().ok_or_else(none)?;
-        // After a loss, the newest backup can be that of an empty replacement cluster.
+        let Some(newest) = backups.pop() else {
+            let origin = |(stack, name): &(_, _)| format!(" from backup.{name} of stack `{stack}`");
+            let origin = source.made_by.as_ref().map(origin).unwrap_or_default();
+            return Err(BackupChoiceError::NoBackup { repository, origin });
+        };
         let earlier: BTreeMap<_, _> = backups.iter().map(|it| (&it.series, it)).collect();
         let earlier = earlier.into_values().filter(|it| it.series != newest.series);
         match earlier.filter(|it| it.values > newest.values).max_by_key(|it| it.time) {
             None => Ok(newest),
-            Some(larger) => Err(format!(
-                "the newest backup, {}, has {} values, but backup {} of an earlier cluster has {}. Choose one of them with `at` or --at",
-                newest.id, newest.values, larger.id, larger.values
-            )),
+            Some(larger) => Err(BackupChoiceError::EarlierIsLarger {
+                newest: Box::new(newest),
+                earlier: Box::new(larger.clone()),
+            }),
         }
     }
 

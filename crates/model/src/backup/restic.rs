@@ -26,6 +26,15 @@ impl TransferProgress {
     }
 }
 
+/// Output of restic that cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+pub enum ResticOutputError {
+    #[error("restic printed no valid summary: {0}")]
+    Summary(serde_json::Error),
+    #[error("restic printed no valid list of snapshots: {0}")]
+    Snapshots(serde_json::Error),
+}
+
 #[derive(Deserialize)]
 struct BackupReport {
     snapshot_id: String,
@@ -34,17 +43,16 @@ struct BackupReport {
     data_added: u64,
 }
 
-fn report(output: &str) -> Result<BackupReport, String> {
+fn report(output: &str) -> Result<BackupReport, ResticOutputError> {
     let summary = output.lines().next_back().unwrap_or_default();
-    serde_json::from_str(summary)
-        .map_err(|error| format!("restic printed no valid summary: {error}"))
+    serde_json::from_str(summary).map_err(ResticOutputError::Summary)
 }
 
 /// Returns the ID of the snapshot that a command has created.
 ///
 /// # Errors
 /// The output has no valid summary.
-pub fn snapshot_id(output: &str) -> Result<String, String> {
+pub fn snapshot_id(output: &str) -> Result<String, ResticOutputError> {
     Ok(report(output)?.snapshot_id)
 }
 
@@ -54,7 +62,7 @@ pub fn snapshot_id(output: &str) -> Result<String, String> {
 /// The output is invalid, or restic has left out some files.
 pub fn uploaded(output: &str) -> Result<MemberFiles, String> {
     let BackupReport { snapshot_id, total_files_processed, total_bytes_processed, data_added } =
-        report(output)?;
+        report(output).map_err(|error| error.to_string())?;
     let expected = output.lines().next().unwrap_or_default().trim();
     if expected != total_files_processed.to_string() {
         return Err(format!("restic uploaded {total_files_processed} of {expected} files"));
@@ -70,8 +78,7 @@ pub fn uploaded(output: &str) -> Result<MemberFiles, String> {
 
 /// # Errors
 /// The output is not a list of snapshots.
-pub fn catalog(output: &str) -> Result<Catalog, String> {
-    let snapshots = serde_json::from_str(output)
-        .map_err(|error| format!("restic printed no valid list of snapshots: {error}"))?;
+pub fn catalog(output: &str) -> Result<Catalog, ResticOutputError> {
+    let snapshots = serde_json::from_str(output).map_err(ResticOutputError::Snapshots)?;
     Ok(Catalog { snapshots })
 }

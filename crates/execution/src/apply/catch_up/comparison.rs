@@ -150,8 +150,21 @@ struct RoundReader<'a> {
     engine: &'a dyn Replication,
 }
 
+/// The reason that a round has no result.
+#[derive(Debug, thiserror::Error)]
+enum RoundError {
+    #[error("{0}")]
+    Request(String),
+    #[error("unexpected response: {0:?}")]
+    UnexpectedResponse(Box<DataResponse>),
+    #[error("{0}")]
+    InvalidCounts(String),
+    #[error("{pod}: {source}")]
+    Replica { pod: String, source: Box<Self> },
+}
+
 impl RoundReader<'_> {
-    async fn read(&self, id: i64, group: &DataGroup) -> Result<Round, String> {
+    async fn read(&self, id: i64, group: &DataGroup) -> Result<Round, RoundError> {
         let statements = &self.engine.comparison(id, &group.database);
         let retention = self.send(DataRequest::Query(self.database, &statements.retention)).await?;
         let flush = self.send(DataRequest::Query(self.database, &statements.flush)).await?;
@@ -160,21 +173,24 @@ impl RoundReader<'_> {
             let response =
                 self.send(DataRequest::Command(self.database, pod, &statements.count)).await;
             let counts = response.and_then(|response| {
-                self.engine.read_counts(&response).map_err(|error| error.to_string())
+                let counts = self.engine.read_counts(&response);
+                counts.map_err(|error| RoundError::InvalidCounts(error.to_string()))
             });
-            Ok((address.clone(), counts.map_err(|why| format!("{pod}: {why}"))?))
+            let on_pod =
+                |error| RoundError::Replica { pod: pod.to_owned(), source: Box::new(error) };
+            Ok((address.clone(), counts.map_err(on_pod)?))
         });
         Ok(Round {
-            replicas: join_all(counts).await.into_iter().collect::<Result<_, String>>()?,
+            replicas: join_all(counts).await.into_iter().collect::<Result<_, RoundError>>()?,
             is_flushed: flush == Answer::Accepted,
             expires_rows: self.engine.expires_rows(&group.database, &retention),
         })
     }
 
-    async fn send(&self, request: DataRequest<'_>) -> Result<Answer, String> {
-        match self.context.world.access_data(&request).await? {
+    async fn send(&self, request: DataRequest<'_>) -> Result<Answer, RoundError> {
+        match self.context.world.access_data(&request).await.map_err(RoundError::Request)? {
             DataResponse::Query(response) => Ok(response),
-            other => Err(format!("unexpected response: {other:?}")),
+            other => Err(RoundError::UnexpectedResponse(Box::new(other))),
         }
     }
 }
