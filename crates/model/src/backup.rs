@@ -21,5 +21,6 @@ pub fn unix_seconds(timestamp: &str) -> i64 {
 
 /// Formats Unix seconds in RFC 3339.
 pub fn format_time(seconds: i64) -> String {
-    jiff::Timestamp::from_second(seconds).map_or_else(|_| seconds.to_string(), |it| it.to_string())
+    jiff::Timestamp::from_second(seconds)
+        .map_or_else(|_| seconds.to_string(), |time| time.to_string())
 }

@@ -3,7 +3,6 @@
 pub mod budgets;
 pub mod certificates;
 pub mod deferred;
-
 pub mod seed;
 pub mod labels;
 pub mod members;
@@ -75,7 +74,7 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
     for (key, object) in &mut objects {
         let item = observed.inventory.as_ref().and_then(|state| state.items.get(key));
         object.is_restored_as_applied =
-            observed.objects.get(key).is_some_and(|it| it.restorers().is_some())
+            observed.objects.get(key).is_some_and(|object| object.restorers().is_some())
                 && item.is_some_and(|item| item.is_last_applied(&object.manifest));
     }
     let names = stack.names.clone();
@@ -98,7 +97,7 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
 fn without_foreign_members<'a>(stack: &Stack, observed: &'a Observed) -> Cow<'a, Observed> {
     let mut own = Cow::Borrowed(observed);
     for set in foreign::awaiting_takeover(stack, observed)
-        .flat_map(|it| foreign::inherited_sets(stack, it))
+        .flat_map(|cluster| foreign::inherited_sets(stack, cluster))
     {
         for key in observed.pods_of(&set).map(|(key, _)| key).chain([&set]) {
             own.to_mut().objects.remove(key);

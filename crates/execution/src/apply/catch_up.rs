@@ -90,12 +90,13 @@ fn newly_unclean<'a>(
     replicas: GroupSelection<'_>,
     metrics: &Observed,
 ) -> Option<&'a str> {
-    let known = plan.inventory.clusters.get(replicas.cluster).map(|it| &it.unclean_stops);
+    let known = plan.inventory.clusters.get(replicas.cluster).map(|cluster| &cluster.unclean_stops);
     replicas.copy_sources(topology).into_iter().map(|address| host(address)).find(|name| {
         let pod =
             metrics.objects.get(&ObjectKey::namespaced(Kind::Pod, &database.namespace, *name));
         let stop = known.and_then(|all| all.get(*name));
-        pod.and_then(|pod| unclean_stop(database, pod))
-            .is_some_and(|evidence| stop.is_none_or(|it| it.is_repaired && it.evidence != evidence))
+        pod.and_then(|pod| unclean_stop(database, pod)).is_some_and(|evidence| {
+            stop.is_none_or(|stop| stop.is_repaired && stop.evidence != evidence)
+        })
     })
 }

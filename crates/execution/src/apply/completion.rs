@@ -5,7 +5,6 @@ use std::time::Duration;
 use db_engine::replication::CatchUp;
 use tsinfra_model::observed::{Observed, ReadScope};
 use tsinfra_model::plan::step::{Action, Step, Until};
-
 use tsinfra_model::world::{ReadError, StepOutput};
 
 use super::event::StepEventKind;

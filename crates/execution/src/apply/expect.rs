@@ -118,8 +118,9 @@ pub fn scope(step: &Step, plan: &Plan) -> ReadScope {
         namespace: Some(database.namespace.clone()),
         labels: [(LABEL_CLUSTER.to_owned(), database.cluster.clone())].into(),
     };
-    let checks_peers = step.expects.iter().any(|it| matches!(it, Expect::OthersRunning { .. }))
-        && is_pod_restart(&step.action);
+    let checks_peers =
+        step.expects.iter().any(|expect| matches!(expect, Expect::OthersRunning { .. }))
+            && is_pod_restart(&step.action);
     let lists = databases.iter().filter(|_| checks_peers).map(pods).collect();
     ReadScope { gets, lists, nodes: needs_nodes, databases, ..ReadScope::default() }
 }
@@ -133,7 +134,8 @@ fn stopping_peer(expect: &Expect, observed: &Observed) -> Option<String> {
     let Expect::OthersRunning { object, cluster, address, .. } = expect else { return None };
     let topology = observed.topology(cluster)?;
     let kind = &topology.members.get(address)?.kind;
-    let peers = topology.members.iter().filter(|(other, it)| *other != address && it.kind == *kind);
+    let peers =
+        topology.members.iter().filter(|(other, member)| *other != address && member.kind == *kind);
     let mut pods =
         peers.map(|(other, _)| ObjectKey { name: host(other).to_owned(), ..object.clone() });
     let down = pods.find(|pod| !observed.objects.get(pod).is_some_and(LiveObject::is_serving))?;

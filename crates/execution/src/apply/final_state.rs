@@ -102,8 +102,9 @@ async fn observe_inventory(
     let observed = world.observe(&scope).await?;
     match cluster_ids.compare(&observed) {
         Err(StepOutcome::ClusterIdMismatch(why)) => outcome.cluster_id_mismatch = Some(why),
+        Err(step_outcome) => return Err(step_outcome),
         // New IDs are saved with the rest of the inventory.
-        compared => drop(compared?),
+        Ok(_) => {}
     }
     let unconfirmed = unconfirmed_objects(plan, outcome);
     let mut inventory = cluster_ids.inventory();

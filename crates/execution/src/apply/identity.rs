@@ -81,8 +81,8 @@ impl<'a> ClusterIds<'a> {
         for (name, view) in &observed.databases {
             let DatabaseView::Available(topology) = view else { continue };
             let id = &topology.cluster_id;
-            let before = self.plan.basis.databases.get(name).map(|it| &it.cluster_id);
-            let pinned = inventory.clusters.get(name).map(|it| &it.cluster_id);
+            let before = self.plan.basis.databases.get(name).map(|known| &known.cluster_id);
+            let pinned = inventory.clusters.get(name).map(|cluster| &cluster.cluster_id);
             match pinned.filter(|id| !id.is_empty()).or(before) {
                 _ if id.is_empty() => {}
                 Some(known) if known == id => {}
@@ -117,7 +117,7 @@ impl<'a> ClusterIds<'a> {
     async fn save(&self) -> Result<(), StepOutcome> {
         let seconds = self.inventory.borrow().clusters.len() / CLUSTERS_PER_BATCH_SECOND;
         let has_unknown_ids = |_: &usize| {
-            self.inventory.borrow().clusters.values().any(|it| it.cluster_id.is_empty())
+            self.inventory.borrow().clusters.values().any(|cluster| cluster.cluster_id.is_empty())
         };
         for _ in (0..seconds).take_while(has_unknown_ids) {
             sleep_renewing_lease(

@@ -35,7 +35,8 @@ pub fn progress(job: &ObjectKey, observed: &Observed) -> StepProgress {
 /// The termination message of a Job's successful pod. `None` if no pod succeeded, or if that pod has been deleted.
 pub(super) fn output(job: &ObjectKey, observed: &Observed) -> Option<StepOutput> {
     let mut terminations = observed.pods_of(job).filter_map(|(_, pod)| termination(pod));
-    let success = terminations.find(|it| it.get("exitCode").and_then(Value::as_i64) == Some(0))?;
+    let success = terminations
+        .find(|termination| termination.get("exitCode").and_then(Value::as_i64) == Some(0))?;
     let message = success.get("message").and_then(Value::as_str).unwrap_or_default();
     Some(StepOutput::JobMessage(message.trim().to_owned()))
 }

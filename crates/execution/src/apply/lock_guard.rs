@@ -101,7 +101,6 @@ pub async fn acquire<'a>(
 ) -> Result<LockGuard<'a>, LockError> {
     let key = StackLock::key(namespace, stack);
     let scope = ReadScope { gets: vec![key.clone()], ..ReadScope::default() };
-
     let started = world.elapsed();
     let (mut watch, mut is_reported, mut unconfirmed) =
         (LeaseObserver::default(), false, Vec::new());

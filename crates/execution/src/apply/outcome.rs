@@ -52,8 +52,8 @@ impl StepOutcome {
 }
 
 impl From<WriteError> for StepOutcome {
-    fn from(refused: WriteError) -> Self {
-        match refused {
+    fn from(error: WriteError) -> Self {
+        match error {
             WriteError::Stale(why) => Self::Stale(why),
             WriteError::Denied(why) | WriteError::Busy(why) => Self::Refused(why),
             WriteError::Unknown(why) => Self::Unknown(why),
@@ -114,7 +114,7 @@ impl ApplyOutcome {
 
     /// True if a step ended because the run was asked to stop.
     pub fn was_interrupted(&self) -> bool {
-        self.failed.values().any(|it| *it == StepOutcome::Interrupted)
+        self.failed.values().any(|outcome| *outcome == StepOutcome::Interrupted)
     }
 
     /// Explains why a run of `plan` did not complete. The texts are safe to print.
@@ -129,11 +129,11 @@ impl ApplyOutcome {
         let unsaved = |end: &StepOutcome| {
             format!("the stack's state could not be saved: {}", end.describe().1)
         };
-        let lock = self.lock_error.as_ref().map(|not_held| match not_held {
+        let lock = self.lock_error.as_ref().map(|error| match error {
             LockError::Taken(lock) => format!("the stack is locked by {}", lock.holder),
             LockError::Failed(why) => why.clone(),
         });
-        let postponed = self.postponed.values().next().map(|it| it.why.clone());
+        let postponed = self.postponed.values().next().map(|postponement| postponement.why.clone());
         let others = [
             self.stale.clone(),
             id_mismatch,
@@ -153,7 +153,7 @@ impl ApplyOutcome {
     }
 
     pub fn has_timed_out(&self) -> bool {
-        self.failed.values().any(|it| matches!(it, StepOutcome::TimedOut(_)))
+        self.failed.values().any(|outcome| matches!(outcome, StepOutcome::TimedOut(_)))
     }
 
     pub fn is_complete(&self, plan: &Plan) -> bool {

@@ -142,9 +142,11 @@ fn diagnose_pod(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Optio
         return Some((1, format!("{name}: {claim}")));
     }
     let scheduled = pod.condition("PodScheduled");
-    let is_scheduled = scheduled.is_none_or(|it| it.get("status") != Some(&"False".into()));
+    let is_scheduled =
+        scheduled.is_none_or(|condition| condition.get("status") != Some(&"False".into()));
     if !is_scheduled {
-        let message = scheduled.and_then(|it| it.get("message")).and_then(Value::as_str);
+        let message =
+            scheduled.and_then(|condition| condition.get("message")).and_then(Value::as_str);
         return Some((
             1,
             format!("{name} is unschedulable: {}", message.unwrap_or("no suitable node")),
@@ -172,7 +174,7 @@ fn why_node_unavailable(node: &str, observed: &Observed) -> Option<String> {
         return Some(format!("node {node} no longer exists"));
     };
     let ready = live.condition("Ready")?;
-    let text = |name: &str| ready.get(name).and_then(Value::as_str).filter(|it| !it.is_empty());
+    let text = |name: &str| ready.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
     match (text("status"), text("message")) {
         (Some("True"), _) => None,
         (Some("False"), Some(message)) => Some(format!("node {node} is NotReady: {message}")),
@@ -196,8 +198,10 @@ fn format_time(time: &str) -> String {
 
 /// Whether a pod has progressed since a warning last occurred: a condition changed or a container started.
 fn is_superseded(event: &WarningEvent, pod: &LiveObject) -> bool {
-    let transitions =
-        pod.metadata().conditions().filter_map(|it| it["lastTransitionTime"].as_str());
+    let transitions = pod
+        .metadata()
+        .conditions()
+        .filter_map(|condition| condition["lastTransitionTime"].as_str());
     let started = pod.as_pod().all_statuses().filter_map(|status| status.started_at());
     transitions.chain(started).any(|since| is_before(&event.at, since))
 }

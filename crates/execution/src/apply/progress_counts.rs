@@ -65,7 +65,7 @@ fn count_restarted(
     let (mut done, mut total) = (0, 0);
     for &(pod, old_uid) in restarts {
         let live = observed.objects.get(pod);
-        let has_restarted = live.is_some_and(|it| it.uid() != old_uid && it.is_ready());
+        let has_restarted = live.is_some_and(|pod| pod.uid() != old_uid && pod.is_ready());
         done += u32::from(has_restarted);
         total += 1;
     }

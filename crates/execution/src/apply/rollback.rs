@@ -90,15 +90,14 @@ impl RollbackDetector {
         self.unmoved_streak += 1;
         let names: Vec<&str> = holders.iter().map(|address| host(address)).collect();
         let names = names.join(", ");
-        match self.was_moving {
-            true if self.unmoved_streak >= ROLLBACK_OBSERVATIONS => Some(format!(
-                "the migration of region {group} failed: the region is still on {names}"
-            )),
-            false if self.unmoved_streak >= NOT_STARTED_OBSERVATIONS => Some(format!(
-                "the migration of region {group} did not start: the region is still on {names}"
-            )),
-            _ => None,
-        }
+        let (observations, result) = if self.was_moving {
+            (ROLLBACK_OBSERVATIONS, "failed")
+        } else {
+            (NOT_STARTED_OBSERVATIONS, "did not start")
+        };
+        (self.unmoved_streak >= observations).then(|| {
+            format!("the migration of region {group} {result}: the region is still on {names}")
+        })
     }
 }
 

@@ -63,7 +63,7 @@ pub fn scope(until: &Until, plan: &Plan) -> ReadScope {
             let pod =
                 |address: &String| ObjectKey::namespaced(Kind::Pod, &plan.namespace, host(address));
             let sets: BTreeSet<_> =
-                addresses.iter().filter_map(|it| names::set_of_pod(&pod(it))).collect();
+                addresses.iter().filter_map(|address| names::set_of_pod(&pod(address))).collect();
             ReadScope { pods_of: sets.into_iter().collect(), events_in, ..database(cluster) }
         }
         Until::MemberRejoined { cluster, object, .. } => ReadScope {
@@ -141,7 +141,7 @@ fn rollout_progress(set: &ObjectKey, replicas: u32, observed: &Observed) -> Step
 fn startup_progress(set: &ObjectKey, replicas: u32, observed: &Observed) -> StepProgress {
     // A sidecar may start only after the database is initialized.
     let has_started =
-        |pod: &LiveObject| pod.as_pod().main_status().is_some_and(|it| it.has_started());
+        |pod: &LiveObject| pod.as_pod().main_status().is_some_and(|status| status.has_started());
     let running =
         observed.pods_of(set).filter(|(_, pod)| !pod.is_terminating() && has_started(pod)).count();
     if running >= replicas as usize {
@@ -359,7 +359,7 @@ fn join_progress<'a>(
     let all_running = missing.is_empty() && topology.all_running();
     let before = leaderless.filter(|_| all_running);
     let leaderless =
-        before.and_then(|before| topology.leaderless.iter().find(|it| !before.contains(it)));
+        before.and_then(|before| topology.leaderless.iter().find(|group| !before.contains(group)));
     let joined_count = addresses.len() - missing.len();
     let missing = pods::merge_reasons(missing.into_iter().map(|(_, name, why)| (name, why)));
     let why: Vec<String> = missing.into_iter().chain(leaderless.cloned()).collect();

@@ -70,7 +70,9 @@ fn format_permissions(missing: &[Permission]) -> String {
     let place = |(place, resources): (&Option<String>, BTreeMap<&str, Vec<&str>>)| {
         let all = resources.iter().map(|(what, verbs)| format!("{} {what}", verbs.join("/")));
         let all = all.collect::<Vec<String>>().join(", ");
-        place.as_ref().map_or_else(|| all.clone(), |it| format!("{all} in namespace `{it}`"))
+        place
+            .as_ref()
+            .map_or_else(|| all.clone(), |namespace| format!("{all} in namespace `{namespace}`"))
     };
     by_namespace.into_iter().map(place).collect::<Vec<String>>().join("; ")
 }
@@ -93,8 +95,9 @@ fn help(plan: &Plan, missing: &[Permission]) -> String {
         plan.namespace
     );
     // Deleting a removed tier or pool needs permissions that the current stack no longer generates.
-    let is_for_cluster_scoped_deletion =
-        |it: &Permission| it.namespace.is_none() && ["patch", "delete"].contains(&it.verb);
+    let is_for_cluster_scoped_deletion = |permission: &Permission| {
+        permission.namespace.is_none() && ["patch", "delete"].contains(&permission.verb)
+    };
     if plan.purpose == PlanPurpose::Apply
         && deletes_tier_or_pool(plan)
         && missing.iter().any(is_for_cluster_scoped_deletion)

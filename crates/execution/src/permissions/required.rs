@@ -155,7 +155,7 @@ impl PermissionCollector {
         if driver(scope.engine).info().runs_commands {
             self.add_exec(namespace);
         }
-        let settings = scope.secret_settings.values().map(|it| &it.secret);
+        let settings = scope.secret_settings.values().map(|setting| &setting.secret);
         for name in scope.credentials.iter().chain(&scope.certificates).chain(settings) {
             self.add(Permission::for_core_resource("get", "secrets", namespace), Some(name));
         }

@@ -27,9 +27,9 @@ pub fn read(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> Vec<Back
     let data = observed
         .objects
         .get(&key(&stack.namespace, &stack.name, &backup.name))
-        .map(|it| &it.value["data"]);
-    let data = data.filter(|it| it[REPOSITORY] == *backup.repository.title());
-    data.and_then(|it| serde_json::from_str(it[ENTRIES].as_str()?).ok()).unwrap_or_default()
+        .map(|config_map| &config_map.value["data"]);
+    let data = data.filter(|data| data[REPOSITORY] == *backup.repository.title());
+    data.and_then(|data| serde_json::from_str(data[ENTRIES].as_str()?).ok()).unwrap_or_default()
 }
 
 /// Like [`read`], but only the backups of the cluster that exists now.
@@ -39,7 +39,7 @@ pub fn read_current(stack: &Stack, observed: &Observed, backup: &BackupSpec) -> 
         &backup.name,
         observed.stored_cluster_id(&backup.cluster).unwrap_or_default(),
     );
-    read(stack, observed, backup).into_iter().filter(|it| it.series == series).collect()
+    read(stack, observed, backup).into_iter().filter(|summary| summary.series == series).collect()
 }
 
 /// Returns the ConfigMap for these backups. The stack's `state` owns it, so Kubernetes deletes the two together.

@@ -30,7 +30,7 @@ impl ResticSnapshot {
     }
 
     fn series(&self) -> Option<BackupSeries> {
-        let [stack, name, cluster_id] = ["stack", "name", "cluster-id"].map(|it| self.tag(it));
+        let [stack, name, cluster_id] = ["stack", "name", "cluster-id"].map(|name| self.tag(name));
         Some(BackupSeries::new(stack?, name?, cluster_id?))
     }
 
@@ -171,19 +171,23 @@ pub struct Catalog {
 }
 
 impl Catalog {
+    fn of_kind(&self, kind: SnapshotKind) -> impl Iterator<Item = &ResticSnapshot> {
+        self.snapshots.iter().filter(move |snapshot| snapshot.is(kind))
+    }
+
     /// Returns the complete backups, oldest first.
     pub fn backups(&self) -> Vec<BackupSummary> {
         let mut drills: BTreeMap<&str, Verification> = BTreeMap::new();
-        for drill in self.snapshots.iter().filter(|it| it.is(SnapshotKind::Drill)) {
+        for drill in self.of_kind(SnapshotKind::Drill) {
             let times = drill.number("verified").zip(drill.number("restore-seconds"));
             if let Some((id, (time, restore_seconds))) = drill.tag("backup").zip(times) {
                 let newest = drills.entry(id).or_default();
                 *newest = Verification { time, restore_seconds }.max(*newest);
             }
         }
-        for damage in self.snapshots.iter().filter(|it| it.is(SnapshotKind::Damage)) {
+        for damage in self.of_kind(SnapshotKind::Damage) {
             let (id, time) = (damage.tag("backup").unwrap_or_default(), damage.number(FOUND));
-            if drills.get(id).is_some_and(|it| Some(it.time) <= time) {
+            if drills.get(id).is_some_and(|drill| Some(drill.time) <= time) {
                 drills.remove(id);
             }
         }
@@ -198,7 +202,7 @@ impl Catalog {
                 verified: drills.get(id).copied(),
             })
         };
-        let manifests = self.snapshots.iter().filter(|it| it.is(SnapshotKind::Manifest));
+        let manifests = self.of_kind(SnapshotKind::Manifest);
         let mut backups: Vec<BackupSummary> = manifests.filter_map(summary).collect();
         backups.sort_by(|one, other| (one.time, &one.id).cmp(&(other.time, &other.id)));
         backups.dedup_by(|one, other| one.id == other.id);
@@ -207,23 +211,28 @@ impl Catalog {
 
     /// Returns the ID of the snapshot that holds a backup's manifest.
     pub fn manifest(&self, id: &str) -> Option<&str> {
-        let mut manifests = self.snapshots.iter().filter(|it| it.is(SnapshotKind::Manifest));
-        manifests.find(|it| it.tag("backup") == Some(id)).map(|it| it.id.as_str())
+        let mut manifests = self.of_kind(SnapshotKind::Manifest);
+        manifests
+            .find(|snapshot| snapshot.tag("backup") == Some(id))
+            .map(|snapshot| snapshot.id.as_str())
     }
 
     /// Selects the backup to restore.
     pub fn select(&self, source: &RestoreSource) -> Result<BackupSummary, BackupChoiceError> {
         let (mut backups, repository) = (self.backups(), source.repository.title());
         if let Some(id) = &source.id {
-            let newest: Vec<&str> = backups.iter().rev().map(|it| it.id.as_str()).collect();
+            let newest: Vec<&str> = backups.iter().rev().map(|backup| backup.id.as_str()).collect();
             let known =
                 if newest.is_empty() { "no backups".to_owned() } else { summarize_names(&newest) };
             let missing = BackupChoiceError::UnknownId { id: id.clone(), repository, known };
-            return backups.into_iter().find(|it| it.id == *id).ok_or(missing);
+            return backups.into_iter().find(|backup| backup.id == *id).ok_or(missing);
         }
-        let maker = |it: &BackupSummary| (it.series.stack.clone(), it.series.name.clone());
-        backups.retain(|it| source.made_by.as_ref().is_none_or(|wanted| *wanted == maker(it)));
-        let newest: BTreeMap<_, _> = backups.iter().map(|it| (maker(it), it.id.clone())).collect();
+        let maker =
+            |backup: &BackupSummary| (backup.series.stack.clone(), backup.series.name.clone());
+        backups
+            .retain(|backup| source.made_by.as_ref().is_none_or(|wanted| *wanted == maker(backup)));
+        let newest: BTreeMap<_, _> =
+            backups.iter().map(|backup| (maker(backup), backup.id.clone())).collect();
         if newest.len() > 1 {
             let all = newest
                 .iter()
@@ -236,9 +245,13 @@ impl Catalog {
             let origin = source.made_by.as_ref().map(origin).unwrap_or_default();
             return Err(BackupChoiceError::NoBackup { repository, origin });
         };
-        let earlier: BTreeMap<_, _> = backups.iter().map(|it| (&it.series, it)).collect();
-        let earlier = earlier.into_values().filter(|it| it.series != newest.series);
-        match earlier.filter(|it| it.values > newest.values).max_by_key(|it| it.time) {
+        let earlier: BTreeMap<_, _> =
+            backups.iter().map(|backup| (&backup.series, backup)).collect();
+        let earlier = earlier.into_values().filter(|backup| backup.series != newest.series);
+        match earlier
+            .filter(|backup| backup.values > newest.values)
+            .max_by_key(|backup| backup.time)
+        {
             None => Ok(newest),
             Some(larger) => Err(BackupChoiceError::EarlierIsLarger {
                 newest: Box::new(newest),
@@ -256,10 +269,8 @@ impl Catalog {
         now: i64,
     ) -> [Vec<String>; 2] {
         let complete: BTreeSet<&str> = self
-            .snapshots
-            .iter()
-            .filter(|it| it.is(SnapshotKind::Manifest))
-            .filter_map(|it| it.tag("backup"))
+            .of_kind(SnapshotKind::Manifest)
+            .filter_map(|snapshot| snapshot.tag("backup"))
             .collect();
         let is_deleted = |snapshot: &&ResticSnapshot| {
             let Some((id, time)) = snapshot.tag("backup").zip(snapshot.number::<i64>("time"))
@@ -271,8 +282,11 @@ impl Catalog {
                 && snapshot.series().as_ref() == Some(series)
                 && (expired.contains(id) || is_orphan)
         };
-        let (manifests, others): (Vec<_>, Vec<_>) =
-            self.snapshots.iter().filter(is_deleted).partition(|it| it.is(SnapshotKind::Manifest));
-        [manifests, others].map(|all| all.into_iter().map(|it| it.id.clone()).collect())
+        let (manifests, others): (Vec<_>, Vec<_>) = self
+            .snapshots
+            .iter()
+            .filter(is_deleted)
+            .partition(|snapshot| snapshot.is(SnapshotKind::Manifest));
+        [manifests, others].map(|all| all.into_iter().map(|snapshot| snapshot.id.clone()).collect())
     }
 }

@@ -35,10 +35,14 @@ pub fn key(namespace: &str, subject: &str) -> ObjectKey {
 
 /// Returns the fields that a Job copies from the spec of a member's pod or pod template.
 pub fn inherited_spec(member: &Value) -> Value {
-    let (spec, container) = (&member["spec"], PodView(member).main_container().map(|it| it.0));
-    let contexts = [Some(spec), container].into_iter().flatten().map(|it| &it["securityContext"]);
+    let (spec, container) =
+        (&member["spec"], PodView(member).main_container().map(|container| container.0));
+    let contexts =
+        [Some(spec), container].into_iter().flatten().map(|spec| &spec["securityContext"]);
     let identity = contexts.flat_map(|context| {
-        IDENTITY_FIELDS.into_iter().filter_map(|it| Some((it.to_owned(), context.get(it)?.clone())))
+        IDENTITY_FIELDS
+            .into_iter()
+            .filter_map(|field| Some((field.to_owned(), context.get(field)?.clone())))
     });
     let mut security: Map<String, Value> = identity.collect();
     // With `fsGroup`, the kubelet would change the owner of the member's live files.
@@ -48,7 +52,7 @@ pub fn inherited_spec(member: &Value) -> Value {
     security.extend(
         spec["securityContext"]
             .get("seccompProfile")
-            .map(|it| ("seccompProfile".to_owned(), it.clone())),
+            .map(|profile| ("seccompProfile".to_owned(), profile.clone())),
     );
     let copied = [
         "imagePullSecrets",

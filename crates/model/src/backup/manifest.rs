@@ -89,25 +89,26 @@ impl BackupManifest {
         let invalid =
             |error: &dyn std::fmt::Display| format!("the backup's manifest is corrupt: {error}");
         let compressed =
-            STANDARD.decode(text.replace(['\n', '\r'], "")).map_err(|it| invalid(&it))?;
+            STANDARD.decode(text.replace(['\n', '\r'], "")).map_err(|error| invalid(&error))?;
         let mut json = Vec::new();
         let read =
             GzDecoder::new(compressed.as_slice()).take(MANIFEST_BYTES_MAX).read_to_end(&mut json);
-        read.map_err(|it| invalid(&it))?;
-        let Versioned { format } = serde_json::from_slice(&json).map_err(|it| invalid(&it))?;
+        read.map_err(|error| invalid(&error))?;
+        let Versioned { format } =
+            serde_json::from_slice(&json).map_err(|error| invalid(&error))?;
         if format.major != MANIFEST_FORMAT.major {
             return Err(format!(
                 "the backup's manifest has format {format}. Upgrade tsinfra to restore this backup"
             ));
         }
-        let manifest: Self = serde_json::from_slice(&json).map_err(|it| invalid(&it))?;
+        let manifest: Self = serde_json::from_slice(&json).map_err(|error| invalid(&error))?;
         // These names become paths and arguments in a pod.
         let is_plain = |name: &str| {
-            name.starts_with(|it: char| it.is_ascii_alphanumeric())
-                && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-')
+            name.starts_with(|first: char| first.is_ascii_alphanumeric())
+                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
         };
         let is_valid = |files: &MemberFiles| {
-            is_plain(&files.snapshot) && files.units.iter().all(|it| is_plain(&it.directory))
+            is_plain(&files.snapshot) && files.units.iter().all(|unit| is_plain(&unit.directory))
         };
         if manifest.members.values().all(is_valid) {
             Ok(manifest)
@@ -118,7 +119,10 @@ impl BackupManifest {
 
     /// Returns the number of values that a restore compares, and the number that changed during the backup.
     pub fn counts(&self) -> (u64, u64) {
-        let counts = self.fingerprints.values().flatten().map(|it| it.stable.counts());
-        counts.fold((0, 0), |sum, it| (sum.0.saturating_add(it.0), sum.1.saturating_add(it.1)))
+        let counts =
+            self.fingerprints.values().flatten().map(|fingerprint| fingerprint.stable.counts());
+        counts.fold((0, 0), |sum, counts| {
+            (sum.0.saturating_add(counts.0), sum.1.saturating_add(counts.1))
+        })
     }
 }

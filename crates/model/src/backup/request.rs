@@ -91,7 +91,10 @@ impl DataOperation<'_> {
             Self::BeforeExport => engine.before_export(),
             Self::Define { database, definitions } => {
                 let database = engine.quote_database(database);
-                definitions.iter().map(|it| it.statement(&database, password)).collect()
+                definitions
+                    .iter()
+                    .map(|definition| definition.statement(&database, password))
+                    .collect()
             }
             Self::DropExtras { wanted, found } => engine.drop_extras(wanted, found),
             Self::DeleteRows(database, range) => engine.delete_rows(database, range),

@@ -17,8 +17,8 @@ pub fn expired(backups: &[BackupSummary], keep: Retention) -> BTreeSet<String> {
     let mut kept: BTreeSet<&str> = BTreeSet::new();
     let always = newest_first()
         .take(keep.last.max(1) as usize)
-        .chain(newest_first().find(|it| it.verified.is_some()));
-    kept.extend(always.map(|it| it.id.as_str()));
+        .chain(newest_first().find(|backup| backup.verified.is_some()));
+    kept.extend(always.map(|backup| backup.id.as_str()));
     let rules = [
         (keep.hourly, "%F %H"),
         (keep.daily, "%F"),
@@ -28,11 +28,18 @@ pub fn expired(backups: &[BackupSummary], keep: Retention) -> BTreeSet<String> {
     ];
     for (count, format) in rules {
         let mut periods = BTreeSet::new();
-        let period = |it: &BackupSummary| {
-            jiff::Timestamp::from_second(it.time).unwrap_or_default().strftime(format).to_string()
+        let period = |backup: &BackupSummary| {
+            jiff::Timestamp::from_second(backup.time)
+                .unwrap_or_default()
+                .strftime(format)
+                .to_string()
         };
-        let last_of_each = newest_first().filter(|it| periods.insert(period(it)));
-        kept.extend(last_of_each.take(count as usize).map(|it| it.id.as_str()));
+        let last_of_each = newest_first().filter(|backup| periods.insert(period(backup)));
+        kept.extend(last_of_each.take(count as usize).map(|backup| backup.id.as_str()));
     }
-    backups.iter().filter(|it| !kept.contains(it.id.as_str())).map(|it| it.id.clone()).collect()
+    backups
+        .iter()
+        .filter(|backup| !kept.contains(backup.id.as_str()))
+        .map(|backup| backup.id.clone())
+        .collect()
 }

@@ -28,7 +28,7 @@ pub fn stack(
     let name = format!("drill-{}", &hash[..6]);
     let used: BTreeSet<String> = cluster.pools.values().flat_map(|pool| pool.tiers()).collect();
     let mut storage = BTreeMap::new();
-    for tier in original.storage.values().filter(|it| used.contains(&it.name)) {
+    for tier in original.storage.values().filter(|tier| used.contains(&tier.name)) {
         let directory =
             backup.drill_path.as_ref().map(|path| format!("{path}/{name}-{}", tier.name));
         storage
@@ -73,10 +73,11 @@ pub fn stack(
 /// Returns `consents`, with each consent for the cluster `original` also given for its copy in the stack `copy`.
 pub fn consents(consents: &[String], original: &Cluster, copy: &Stack) -> Vec<String> {
     let [from, to] =
-        [&original.name, &copy.name].map(|it| ResourceAddress::cluster(it).to_string());
-    let rest = consents.iter().filter_map(|it| it.strip_prefix(&from));
-    let copied =
-        rest.filter(|it| it.is_empty() || it.starts_with('.')).map(|it| format!("{to}{it}"));
+        [&original.name, &copy.name].map(|name| ResourceAddress::cluster(name).to_string());
+    let rest = consents.iter().filter_map(|consent| consent.strip_prefix(&from));
+    let copied = rest
+        .filter(|suffix| suffix.is_empty() || suffix.starts_with('.'))
+        .map(|suffix| format!("{to}{suffix}"));
     copied.chain(consents.iter().cloned()).collect()
 }
 
@@ -89,7 +90,7 @@ fn relocate(tier: &Tier, directory: Option<String>) -> Option<Tier> {
             let moved = volumes
                 .into_iter()
                 .enumerate()
-                .map(|(at, it)| LocalVolume { path: format!("{directory}-{at}"), ..it });
+                .map(|(at, volume)| LocalVolume { path: format!("{directory}-{at}"), ..volume });
             TierKind::Local(moved.collect())
         }
         TierKind::LocalOnNodes { labels, per_node, capacity, .. } => TierKind::LocalOnNodes {

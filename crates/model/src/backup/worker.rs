@@ -66,7 +66,8 @@ pub enum WorkerCommand {
 impl WorkerCommand {
     /// Returns the arguments of [`SCRIPT`], and its standard input.
     pub fn arguments(&self) -> (Vec<String>, &str) {
-        let words = |words: &[&str]| words.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
+        let words =
+            |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
         let arguments = match self {
             Self::Heartbeat => words(&["heartbeat"]),
             Self::Open { create } => words(&["open", if *create { "create" } else { "existing" }]),
@@ -124,7 +125,7 @@ impl WorkerCommand {
 /// True if a command failed because stored data is corrupt or missing. restic has no exit code for that.
 pub fn is_damage(output: &CommandOutput) -> bool {
     let signs = ["verification failed", "wrong data returned", "not found in repository"];
-    output.exit_code != 0 && signs.iter().any(|it| output.stderr.contains(it))
+    output.exit_code != 0 && signs.iter().any(|sign| output.stderr.contains(sign))
 }
 
 /// Extracts the distinct messages at the end of a command's error output. With `--json`, restic prints its errors as JSON.
@@ -136,14 +137,14 @@ pub fn cause(errors: &str) -> String {
         let text = text
             .split_once(", retrying after ")
             .and_then(|(_, rest)| rest.split_once(": "))
-            .map_or(text, |it| it.1);
+            .map_or(text, |(_, message)| message);
         text.trim().trim_start_matches("Fatal: ").trim_end_matches('.').to_owned()
     };
     let is_useful = |text: &String| {
         !text.is_empty()
             && !["context canceled", "signal terminated", "Terminated"]
                 .iter()
-                .any(|it| text.contains(it))
+                .any(|noise| text.contains(noise))
     };
     let mut messages: Vec<String> = Vec::new();
     for text in errors.lines().map(message).filter(is_useful) {

@@ -61,7 +61,7 @@ pub fn overlap_warnings(desired: &Desired, observed: &Observed) -> Vec<String> {
             observed
                 .inventory
                 .as_ref()
-                .is_none_or(|it| it.items.get(key).is_none_or(|item| item.released))
+                .is_none_or(|state| state.items.get(key).is_none_or(|item| item.released))
         })
         .collect();
     for pool in desired.clusters.values().flat_map(|cluster| &cluster.pools) {
@@ -108,5 +108,7 @@ fn pod_labels(desired: &Desired, pool: &DesiredPool) -> Option<Labels> {
 
 /// True if a PodDisruptionBudget selects pods with `labels`. An empty selector matches all pods; a missing one matches none.
 fn selects(budget: &Value, labels: &Labels) -> bool {
-    DisruptionBudgetView(budget).selector().is_some_and(|it| matches_selector(it, labels))
+    DisruptionBudgetView(budget)
+        .selector()
+        .is_some_and(|selector| matches_selector(selector, labels))
 }

@@ -14,9 +14,7 @@ use tsinfra_model::observed::certificates::served::{
     ANNOTATION_EXPIRY, ANNOTATION_EXTRA_NAMES, ANNOTATION_FINGERPRINT, ANNOTATION_PREVIOUS_EXPIRY,
     ANNOTATION_SECRET,
 };
-use tsinfra_model::observed::certificates::{
-    ANNOTATION_SERVER_ONLY, {self},
-};
+use tsinfra_model::observed::certificates::{self, ANNOTATION_SERVER_ONLY};
 pub use tsinfra_model::stack::addresses::certificate_secret_name as name;
 use tsinfra_model::stack::{Cluster, Stack};
 
@@ -46,7 +44,7 @@ pub fn object(
     let mut manifest = manifest_of(&key, labels::for_cluster(stack, cluster), fields);
     // Members keep the previous certificates until they restart, which an interrupted apply may postpone.
     let stored =
-        observed.objects.get(&key).and_then(|it| it.annotation(ANNOTATION_PREVIOUS_EXPIRY));
+        observed.objects.get(&key).and_then(|secret| secret.annotation(ANNOTATION_PREVIOUS_EXPIRY));
     let previous = observed.expiring.get(&key).map(String::as_str).or(stored);
     let optional = [
         (ANNOTATION_PREVIOUS_EXPIRY, previous.map(str::to_owned)),
@@ -110,7 +108,7 @@ pub(super) fn annotate(template: &mut Value, input: PoolInput<'_>) {
     let Some(secret) = mount::mounted_key(stack, cluster) else { return };
     let issue = issue_for_members(input);
     let mut annotations = vec![
-        (ANNOTATION_CERTIFICATES, issue.map(|it| it.to_string())),
+        (ANNOTATION_CERTIFICATES, issue.map(|number| number.to_string())),
         (ANNOTATION_EXTRA_NAMES, extra_names(cluster)),
         (ANNOTATION_SECRET, (!mount::is_mutual(cluster)).then(|| secret.name.clone())),
     ];
@@ -119,8 +117,9 @@ pub(super) fn annotate(template: &mut Value, input: PoolInput<'_>) {
         annotations.push((ANNOTATION_EXPIRY, Some(supplied.expiry.to_string())));
     } else if issue.is_none() {
         // An unusable Secret is refused, and must not also appear as a change.
-        let live = observed.objects.get(set).and_then(|live| template(&live.value));
-        let kept = |name| (name, live.and_then(|it| annotation(it, name)).map(str::to_owned));
+        let live = observed.objects.get(set).and_then(|live| self::template(&live.value));
+        let kept =
+            |name| (name, live.and_then(|template| annotation(template, name)).map(str::to_owned));
         annotations.extend([ANNOTATION_FINGERPRINT, ANNOTATION_EXPIRY].map(kept));
     }
     for (name, value) in annotations {
@@ -155,7 +154,8 @@ fn names(stack: &Stack, observed: &Observed, cluster: &Cluster) -> String {
     ];
     let set_exists = |name: &&String| {
         let service = name.strip_prefix("*.").and_then(|domain| domain.split('.').next());
-        let service = service.map(|it| ObjectKey::namespaced(Kind::Service, namespace, it));
+        let service =
+            service.map(|service| ObjectKey::namespaced(Kind::Service, namespace, service));
         let set = service.and_then(|service| stack.names.set_of_service(&service));
         set.is_some_and(|set| observed.objects.contains_key(&set))
     };

@@ -64,7 +64,8 @@ pub fn pool_spec(stack: &Stack, cluster: &Cluster, pool: &Pool) -> PoolSpec {
 
 pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
     let seed = cluster.bootstrap_pool().map_or("", |pool| &pool.name);
-    let inherited = stack.names.inherited(&cluster.name).and_then(|it| it.cluster_name.as_ref());
+    let inherited =
+        stack.names.inherited(&cluster.name).and_then(|inherited| inherited.cluster_name.as_ref());
     ClusterSpec {
         name: inherited.unwrap_or(&cluster.name).clone(),
         version: cluster.version.clone(),
@@ -109,7 +110,7 @@ pub fn database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
     let ports: Vec<Option<u16>> = ports.collect();
     // Storage members that serve no clients can also respond, so the database stays reachable without the others.
     let all_serve =
-        cluster.pools.values().all(|it| it.role == Role::Control || it.role.serves_clients());
+        cluster.pools.values().all(|pool| pool.role == Role::Control || pool.role.serves_clients());
     let labels = if ports.contains(&None) && all_serve {
         labels::serving_selector(stack, cluster)
     } else {
@@ -133,9 +134,13 @@ pub fn database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
 /// Like [`database`], for a cluster whose pods do not have tsinfra's labels yet.
 pub fn foreign_database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
     let serving = cluster.pools.values().filter(|pool| pool.role != Role::Control);
-    let names = serving.map(|pool| stack.pool_names(cluster, pool)).find(|it| it.is_inherited);
+    let names =
+        serving.map(|pool| stack.pool_names(cluster, pool)).find(|names| names.is_inherited);
     let own = database(stack, cluster);
-    DatabaseScope { labels: names.map_or(own.labels.clone(), |it| it.selector.clone()), ..own }
+    DatabaseScope {
+        labels: names.map_or(own.labels.clone(), |names| names.selector.clone()),
+        ..own
+    }
 }
 
 pub fn databases(stack: &Stack) -> Vec<DatabaseScope> {
@@ -156,7 +161,8 @@ pub fn client_ports(stack: &Stack, cluster: &Cluster) -> Vec<Port> {
 /// Returns [`client_ports`], each with its protocol.
 pub fn client_protocols(stack: &Stack, cluster: &Cluster) -> Vec<(ClientProtocol, Port)> {
     let offered = driver(cluster.engine).client_protocols();
-    let with_protocol = |port: &Port| offered.iter().find(|(_, it)| it == port).cloned();
+    let with_protocol =
+        |port: &Port| offered.iter().find(|(_, candidate)| candidate == port).cloned();
     client_ports(stack, cluster).iter().filter_map(with_protocol).collect()
 }
 
@@ -183,9 +189,11 @@ pub(super) fn durability(input: PoolInput<'_>) -> Option<Durability> {
         let sibling = || {
             let sets = observed
                 .sets_of(&cluster.name)
-                .filter(|(_, it)| it.label(LABEL_STACK) == Some(&stack.name));
+                .filter(|(_, set)| set.label(LABEL_STACK) == Some(&stack.name));
             let mut templates = sets.map(|(_, live)| &live.value["spec"]["template"]);
-            templates.find(|it| it["metadata"]["labels"][LABEL_DOMAIN] != Role::Control.as_str())
+            templates.find(|template| {
+                template["metadata"]["labels"][LABEL_DOMAIN] != Role::Control.as_str()
+            })
         };
         replication::durability(cluster.engine, own.or_else(orphan).or_else(sibling)?)
     };

@@ -208,7 +208,9 @@ fn resolve_original_names(
     for (original, current) in in_order {
         let Some(name) = current.iter().chain([original]).find_map(declared_name) else { continue };
         match found.entry(name) {
-            Entry::Vacant(free) => drop(free.insert(original.clone())),
+            Entry::Vacant(free) => {
+                free.insert(original.clone());
+            }
             Entry::Occupied(taken) => {
                 let reason = format!(
                     "cannot rename {} because its new name is already in use",
@@ -222,9 +224,12 @@ fn resolve_original_names(
     let declared: Vec<&String> = match address("") {
         ResourceAddress::Tier(_) => stack.storage.keys().collect(),
         ResourceAddress::Cluster(_) => stack.clusters.keys().collect(),
-        ResourceAddress::Pool(cluster, _) => {
-            stack.clusters.get(&cluster).into_iter().flat_map(|it| it.pools.keys()).collect()
-        }
+        ResourceAddress::Pool(cluster, _) => stack
+            .clusters
+            .get(&cluster)
+            .into_iter()
+            .flat_map(|cluster| cluster.pools.keys())
+            .collect(),
     };
     let declared =
         declared.into_iter().filter(|name| !found.contains_key(*name)).map(|name| address(name));
@@ -252,7 +257,9 @@ fn resolve_original_names(
                     format!("{holder} previously had this name, and its objects still use it");
                 renames.add_conflict(part, reason, "choose a name that has not been used before");
             }
-            None => drop(holders.insert(object_name, part.name().to_owned())),
+            None => {
+                holders.insert(object_name, part.name().to_owned());
+            }
         }
     }
     holders.into_iter().map(|(original, name)| (name, original)).collect()
@@ -272,8 +279,8 @@ fn check_object_names(
     let original = stack.with_original_names(&renames.current);
     let clusters =
         original.clusters.keys().map(|name| (name.clone(), ResourceAddress::cluster(name)));
-    let pools = original.clusters.iter().flat_map(|(cluster, it)| {
-        it.pools.keys().flat_map(move |pool| {
+    let pools = original.clusters.iter().flat_map(|(cluster, declared)| {
+        declared.pools.keys().flat_map(move |pool| {
             let ResourceNames { stateful_set, service, is_inherited, .. } =
                 names.for_pool(&stack.name, cluster, pool).into_owned();
             // A StatefulSet can share the name of its cluster's client Service.
@@ -393,7 +400,9 @@ fn registered_domain(stack: &Stack, observed: &Observed) -> Option<String> {
     [Kind::StatefulSet, Kind::Pod].into_iter().find_map(|kind| {
         let ours = observed.of_kind(kind).filter(|(key, live)| {
             live.has_stack_labels(&stack.name, &stack.namespace, key)
-                && live.label(LABEL_CLUSTER).is_some_and(|it| is_bootstrapped(stack, observed, it))
+                && live
+                    .label(LABEL_CLUSTER)
+                    .is_some_and(|name| is_bootstrapped(stack, observed, name))
         });
         let pods =
             ours.map(

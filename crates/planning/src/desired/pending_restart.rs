@@ -75,8 +75,8 @@ fn pending_revisions<'a>(
     let changed_fields = fields::changed_fields(manifest, &live.value, &live.own_fields(manifest));
     let changed: Vec<&str> = changed_fields
         .iter()
-        .filter_map(|it| it.strip_prefix(".spec.template"))
-        .filter(|it| !online.covers(it))
+        .filter_map(|path| path.strip_prefix(".spec.template"))
+        .filter(|path| !online.covers(path))
         .collect();
     if changed.is_empty() {
         return pending;
@@ -111,10 +111,10 @@ fn is_revised(cluster: &Cluster, wanted: &Value, live: &Value, path: &str) -> bo
     let lists = [".spec.containers[name=", ".spec.initContainers[name="];
     let inside = lists.iter().find_map(|list| path.strip_prefix(list)?.split_once("]."));
     let Some((_, field)) = inside else { return false };
-    if let Some((name, _)) = field.strip_prefix("env[name=").and_then(|it| it.split_once(']')) {
+    if let Some((name, _)) = field.strip_prefix("env[name=").and_then(|rest| rest.split_once(']')) {
         let engine = driver(cluster.engine);
-        let tables =
-            std::iter::once(&cluster.settings).chain(cluster.pools.values().map(|it| &it.settings));
+        let tables = std::iter::once(&cluster.settings)
+            .chain(cluster.pools.values().map(|pool| &pool.settings));
         let is_setting =
             tables.flat_map(BTreeMap::keys).any(|setting| engine.setting_variable(setting) == name);
         return engine.is_revised_variable(name)
@@ -142,9 +142,9 @@ fn revisions(set: &Value) -> impl Iterator<Item = &str> {
 impl Desired {
     fn is_pending(&self, set: &ObjectKey, revision: Option<&str>) -> bool {
         let wanted = self.objects.get(set);
-        wanted.is_some_and(|it| {
-            revisions(&it.manifest)
-                .chain(online::revisions(&it.manifest))
+        wanted.is_some_and(|object| {
+            revisions(&object.manifest)
+                .chain(online::revisions(&object.manifest))
                 .any(|pending| Some(pending) == revision)
         })
     }
@@ -157,17 +157,18 @@ impl Desired {
     /// True if a pod matches the stack, and only lacks online settings or template changes from a tsinfra upgrade, which need no
     /// restart now. False if the pod's image cannot be pulled: that pod has never run, so its restart is not deferred.
     pub fn is_pending_restart(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
-        let mut reasons = pod.as_pod().all_statuses().filter_map(|it| it.waiting_reason());
+        let mut reasons = pod.as_pod().all_statuses().filter_map(|status| status.waiting_reason());
         self.is_pending(set, pod.label(CONTROLLER_REVISION))
-            && !reasons
-                .any(|it| matches!(it, "ErrImagePull" | "ImagePullBackOff" | "ImageInspectError"))
+            && !reasons.any(|reason| {
+                matches!(reason, "ErrImagePull" | "ImagePullBackOff" | "ImageInspectError")
+            })
     }
 
     /// True if a pod differs from its template only in online settings, so that a restart would change nothing else.
     pub fn differs_only_online(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
         let revision = pod.label(CONTROLLER_REVISION);
         self.objects.get(set).is_some_and(|wanted| {
-            let is_listed = |it: &str| Some(it) == revision;
+            let is_listed = |listed: &str| Some(listed) == revision;
             online::revisions(&wanted.manifest).any(is_listed)
                 && !revisions(&wanted.manifest).any(is_listed)
         })

@@ -155,7 +155,9 @@ fn with_image(mut container: Value, cluster: &Cluster, workload: &Workload) -> V
 fn resources(pool: &Pool) -> Value {
     let amounts = |amounts: [Option<Quantity>; 3]| -> Map<String, Value> {
         let named = ["cpu", "memory", "ephemeral-storage"].into_iter().zip(amounts);
-        named.filter_map(|(name, it)| Some((name.to_owned(), json!(it?.to_string())))).collect()
+        named
+            .filter_map(|(name, amount)| Some((name.to_owned(), json!(amount?.to_string()))))
+            .collect()
     };
     let (cpu, memory) = pool.requests();
     let cpu_limit = (!pool.bounds.is_cpu_unlimited).then_some(pool.cpu);
@@ -284,8 +286,8 @@ fn env(cluster: &Cluster, pool: &Pool, workload: &Workload) -> Vec<Value> {
     };
     let secrets = secret_settings::for_pods(cluster, pool);
     let own = workload.env.iter().filter(|(name, _)| !secrets.contains_key(name)).filter_map(value);
-    let from_secrets = secrets.iter().map(|(name, it)| {
-        json!({ "name": name, "valueFrom": { "secretKeyRef": { "name": it.secret, "key": it.key } } })
+    let from_secrets = secrets.iter().map(|(name, secret)| {
+        json!({ "name": name, "valueFrom": { "secretKeyRef": { "name": secret.secret, "key": secret.key } } })
     });
     // An engine with a time zone setting derives the variable itself.
     let zone =
@@ -330,10 +332,10 @@ fn probe(probe: &Probe) -> Value {
 /// a non-root pool from an earlier tsinfra keeps its template and does not restart.
 pub(super) fn drop_capabilities(template: &mut Value, observed: &Observed, set: &ObjectKey) {
     let lacks_drop = |pod: PodView<'_>| {
-        pod.security_context().is_some_and(|it| it["runAsNonRoot"] == true)
-            && pod
-                .main_container()
-                .is_some_and(|it| it.0["securityContext"]["capabilities"]["drop"] != json!(["ALL"]))
+        pod.security_context().is_some_and(|context| context["runAsNonRoot"] == true)
+            && pod.main_container().is_some_and(|container| {
+                container.0["securityContext"]["capabilities"]["drop"] != json!(["ALL"])
+            })
     };
     let live = observed.objects.get(set).map(|live| live.as_set().template());
     let live = live.or_else(|| observed.pods_of(set).next().map(|(_, pod)| pod.as_pod()));

@@ -100,14 +100,16 @@ impl RbacResource {
         match self {
             Self::Objects(Kind::Namespace) => [stack.namespace.clone()].into(),
             Self::Objects(Kind::ConfigMap) => {
-                let caches =
-                    stack.backups.keys().map(|it| cache::key(&stack.namespace, &stack.name, it));
+                let caches = stack
+                    .backups
+                    .keys()
+                    .map(|name| cache::key(&stack.namespace, &stack.name, name));
                 let (namespace, name) = (&stack.namespace, &stack.name);
                 let control = stack.unattended.as_ref().map(|_| Control::key(namespace, name));
                 caches
                     .chain([Inventory::key(namespace, name), History::key(namespace, name)])
                     .chain(control)
-                    .map(|it| it.name)
+                    .map(|key| key.name)
                     .collect()
             }
             Self::Objects(Kind::Lease) => {
@@ -117,26 +119,29 @@ impl RbacResource {
                 let cluster_secrets = |cluster: &Cluster| {
                     let settings = secret_settings::for_statements(cluster).into_values();
                     let tls = cluster.tls_secret().map(str::to_owned);
-                    settings.map(|it| it.secret).chain(cluster.credentials.clone()).chain(tls)
+                    settings
+                        .map(|setting| setting.secret)
+                        .chain(cluster.credentials.clone())
+                        .chain(tls)
                 };
                 stack.clusters.values().flat_map(cluster_secrets).collect()
             }
             Self::Objects(Kind::Secret) => {
                 let clusters = stack.clusters.values();
                 let with_certificates =
-                    clusters.filter(|it| certificates::key(stack, it).is_some());
+                    clusters.filter(|cluster| certificates::key(stack, cluster).is_some());
                 // A renamed cluster's objects keep their original names.
                 let names = with_certificates.flat_map(|cluster| {
                     let now = ResourceAddress::cluster(&cluster.name);
-                    let before = stack
-                        .moved
-                        .iter()
-                        .filter(move |it| stack.final_address(&it.from).as_ref() == Some(&now));
-                    let before = before.map(|it| it.from.name().to_owned());
+                    let before = stack.moved.iter().filter(move |rename| {
+                        stack.final_address(&rename.from).as_ref() == Some(&now)
+                    });
+                    let before = before.map(|rename| rename.from.name().to_owned());
                     before.chain([cluster.name.clone()])
                 });
-                let generated = stack.clusters.values().filter(|it| it.generates_password);
-                let passwords = generated.filter_map(|it| it.credentials.clone());
+                let generated =
+                    stack.clusters.values().filter(|cluster| cluster.generates_password);
+                let passwords = generated.filter_map(|cluster| cluster.credentials.clone());
                 names.map(|name: String| certificates::name(&name)).chain(passwords).collect()
             }
             Self::Objects(kind) if kind.info().phase == KindPhase::Automation => {
@@ -153,39 +158,47 @@ pub fn is_met(condition: RuleCondition, stack: &Stack) -> bool {
     match condition {
         RuleCondition::Always => true,
         RuleCondition::CreatesStorageClass => {
-            tier(|it| !matches!(it.kind, TierKind::CsiClass { .. }))
+            tier(|tier| !matches!(tier.kind, TierKind::CsiClass { .. }))
         }
         RuleCondition::HasLocalTier => tier(Tier::is_local),
-        RuleCondition::DeletesVolumes => tier(|it| it.reclaim == Reclaim::Delete),
-        RuleCondition::RetainsVolumes => tier(|it| it.reclaim == Reclaim::Retain && !it.is_local()),
+        RuleCondition::DeletesVolumes => tier(|tier| tier.reclaim == Reclaim::Delete),
+        RuleCondition::RetainsVolumes => {
+            tier(|tier| tier.reclaim == Reclaim::Retain && !tier.is_local())
+        }
         RuleCondition::HasHelpers => {
-            tier(|it| it.prepare.is_some() || it.recycle == Recycle::Scrub)
+            tier(|tier| tier.prepare.is_some() || tier.recycle == Recycle::Scrub)
         }
         RuleCondition::HasBackups => {
-            !stack.backups.is_empty() || cluster(|it| it.restore.is_some())
+            !stack.backups.is_empty() || cluster(|cluster| cluster.restore.is_some())
         }
         RuleCondition::IsUnattended => stack.unattended.is_some(),
-        RuleCondition::ExpandsVolumes => cluster(|it| {
-            it.pools.values().flat_map(|pool| pool.storage()).any(|(_, it)| it.max_size.is_some())
+        RuleCondition::ExpandsVolumes => cluster(|cluster| {
+            cluster
+                .pools
+                .values()
+                .flat_map(|pool| pool.storage())
+                .any(|(_, storage)| storage.max_size.is_some())
         }),
-        RuleCondition::HasNetworkPolicy => cluster(|it| it.network_policy.is_some()),
+        RuleCondition::HasNetworkPolicy => cluster(|cluster| cluster.network_policy.is_some()),
         RuleCondition::HasPodMonitor => {
-            stack.clusters.values().any(|it| metrics::key(stack, it).is_some())
+            stack.clusters.values().any(|cluster| metrics::key(stack, cluster).is_some())
         }
-        RuleCondition::UsesPortForward => cluster(|it| it.url.is_none()),
-        RuleCondition::ReadsSecrets => cluster(|it| {
-            it.tls_secret().is_some()
-                || it.credentials.is_some()
-                || !secret_settings::for_statements(it).is_empty()
+        RuleCondition::UsesPortForward => cluster(|cluster| cluster.url.is_none()),
+        RuleCondition::ReadsSecrets => cluster(|cluster| {
+            cluster.tls_secret().is_some()
+                || cluster.credentials.is_some()
+                || !secret_settings::for_statements(cluster).is_empty()
         }),
         RuleCondition::IssuesCertificates => {
-            stack.clusters.values().any(|it| certificates::key(stack, it).is_some())
+            stack.clusters.values().any(|cluster| certificates::key(stack, cluster).is_some())
         }
-        RuleCondition::GeneratesPasswords => cluster(|it| it.generates_password),
-        RuleCondition::RunsCommands => cluster(|it| driver(it.engine).info().runs_commands),
-        RuleCondition::RestartsProcesses => cluster(|it| {
-            driver(it.engine).info().restart_command.is_some()
-                || it.pools.values().any(|pool| pool.inherited.is_some())
+        RuleCondition::GeneratesPasswords => cluster(|cluster| cluster.generates_password),
+        RuleCondition::RunsCommands => {
+            cluster(|cluster| driver(cluster.engine).info().runs_commands)
+        }
+        RuleCondition::RestartsProcesses => cluster(|cluster| {
+            driver(cluster.engine).info().restart_command.is_some()
+                || cluster.pools.values().any(|pool| pool.inherited.is_some())
         }),
         RuleCondition::Repairs => cluster(members::has_replication),
     }
@@ -198,7 +211,7 @@ pub fn rules(stack: &Stack, namespaced: bool, level: AccessLevel) -> Vec<PolicyR
     if level == AccessLevel::Full {
         let missing = drill_rules(stack, namespaced)
             .into_iter()
-            .filter(|it| !rules.iter().any(|own| own.covers(it)));
+            .filter(|rule| !rules.iter().any(|own| own.covers(rule)));
         rules.extend(Vec::from_iter(missing));
     }
     rules
@@ -206,9 +219,10 @@ pub fn rules(stack: &Stack, namespaced: bool, level: AccessLevel) -> Vec<PolicyR
 
 /// Returns the rules for the temporary stacks of scheduled drills.
 pub(super) fn drill_rules(stack: &Stack, namespaced: bool) -> Vec<PolicyRule> {
-    let drilled = stack.backups.values().filter(|it| it.drill.is_some());
-    let copies = drilled
-        .filter_map(|it| scratch::stack(stack, it, stack.clusters.get(&it.cluster)?, None).ok());
+    let drilled = stack.backups.values().filter(|backup| backup.drill.is_some());
+    let copies = drilled.filter_map(|backup| {
+        scratch::stack(stack, backup, stack.clusters.get(&backup.cluster)?, None).ok()
+    });
     let rules = copies.flat_map(|copy| own_rules(&copy, namespaced, AccessLevel::Full));
     rules
         .map(|rule| PolicyRule {
@@ -225,8 +239,9 @@ pub(super) fn own_rules(stack: &Stack, namespaced: bool, level: AccessLevel) -> 
         rows.filter(|(_, row)| is_met(row.when, stack) && !level.verbs(row).is_empty())
     {
         let ((group, resource), names) = (target.group_and_resource(), target.names(stack));
-        let is_same =
-            |it: &&mut PolicyRule| (it.group, it.resource, &it.names) == (group, resource, &names);
+        let is_same = |rule: &&mut PolicyRule| {
+            (rule.group, rule.resource, &rule.names) == (group, resource, &names)
+        };
         if let Some(rule) = rules.iter_mut().find(is_same) {
             rule.verbs.extend(level.verbs(&row));
             rule.why.push(row.why);
@@ -250,18 +265,18 @@ impl PolicyRule {
     /// Sorts and deduplicates a rule's verbs. Moves `create` to its own rule if needed: RBAC cannot restrict it by name.
     fn normalize(self) -> Vec<Self> {
         let sorted_verbs = |is_wanted: &dyn Fn(&str) -> bool| -> Vec<&'static str> {
-            VERBS.into_iter().filter(|it| self.verbs.contains(it) && is_wanted(it)).collect()
+            VERBS.into_iter().filter(|verb| self.verbs.contains(verb) && is_wanted(verb)).collect()
         };
         if self.names.is_empty() {
             return vec![Self { verbs: sorted_verbs(&|_| true), ..self }];
         }
         let create_rule = Self {
-            verbs: sorted_verbs(&|it| it == "create"),
+            verbs: sorted_verbs(&|verb| verb == "create"),
             names: BTreeSet::new(),
             ..self.clone()
         };
-        let rest = Self { verbs: sorted_verbs(&|it| it != "create"), ..self };
-        [rest, create_rule].into_iter().filter(|it| !it.verbs.is_empty()).collect()
+        let rest = Self { verbs: sorted_verbs(&|verb| verb != "create"), ..self };
+        [rest, create_rule].into_iter().filter(|rule| !rule.verbs.is_empty()).collect()
     }
 }
 
@@ -286,7 +301,7 @@ pub fn describe_condition(condition: RuleCondition) -> String {
             "clusters with `credentials` or `tls.secret`, or with a cluster-wide setting from a Secret"
         }
         RuleCondition::IssuesCertificates => {
-            let issues = |it: &EngineKind| driver(*it).info().insecure_key.is_some();
+            let issues = |engine: &EngineKind| driver(*engine).info().insecure_key.is_some();
             let engines = EngineKind::ALL.into_iter().filter(issues).map(EngineKind::title);
             return format!(
                 "{} with certificates, or clusters with `tls.generate`",
@@ -294,12 +309,12 @@ pub fn describe_condition(condition: RuleCondition) -> String {
             );
         }
         RuleCondition::RunsCommands => {
-            let runs = |it: &EngineKind| driver(*it).info().runs_commands;
+            let runs = |engine: &EngineKind| driver(*engine).info().runs_commands;
             let engines = KaiwudbVariant::ALL.into_iter().map(EngineKind::Kaiwudb).filter(runs);
             return engines.map(EngineKind::title).collect::<Vec<&str>>().join(", ");
         }
         RuleCondition::RestartsProcesses => {
-            let restarts = |it: &EngineKind| driver(*it).info().restart_command.is_some();
+            let restarts = |engine: &EngineKind| driver(*engine).info().restart_command.is_some();
             let engines = EngineKind::ALL.into_iter().filter(restarts).map(EngineKind::title);
             return engines.collect::<Vec<&str>>().join(", ");
         }

@@ -21,8 +21,11 @@ pub fn scope(stack: &Stack) -> ReadScope {
         |kind| kind.listing == KindListing::Labeled,
     );
     let mut gets = vec![ObjectKey::cluster_scoped(Kind::Namespace, &stack.namespace)];
-    let classes =
-        stack.storage.values().map(|tier| stack.storage_class(tier)).filter(|it| !it.is_empty());
+    let classes = stack
+        .storage
+        .values()
+        .map(|tier| stack.storage_class(tier))
+        .filter(|name| !name.is_empty());
     gets.extend(classes.map(|name| ObjectKey::cluster_scoped(Kind::StorageClass, name)));
     gets.extend(stack.clusters.values().filter_map(|cluster| certificates::key(stack, cluster)));
     for key_of in [network_policy::key, metrics::key, members::password::key] {
@@ -30,7 +33,8 @@ pub fn scope(stack: &Stack) -> ReadScope {
     }
     gets.extend(stack.backups.keys().map(|name| cache::key(&stack.namespace, &stack.name, name)));
     gets.extend(unattended::keys(stack));
-    let optional = Kind::ALL.into_iter().filter(|it| it.info().listing == KindListing::IfPermitted);
+    let optional =
+        Kind::ALL.into_iter().filter(|kind| kind.info().listing == KindListing::IfPermitted);
     let namespace = Some(stack.namespace.clone());
     let list = |kind| ListRequest { kind, namespace: namespace.clone(), labels: Labels::new() };
     ReadScope {
@@ -39,11 +43,11 @@ pub fn scope(stack: &Stack) -> ReadScope {
         gets,
         databases: members::databases(stack),
         // The zones of the nodes determine the pod templates.
-        nodes: !has_local_tier && stack.clusters.values().any(|it| it.spread.is_some()),
+        nodes: !has_local_tier && stack.clusters.values().any(|cluster| cluster.spread.is_some()),
         tls_secrets: stack
             .clusters
             .values()
-            .filter_map(|it| certificates::mount::supplied_key(stack, it))
+            .filter_map(|cluster| certificates::mount::supplied_key(stack, cluster))
             .collect(),
         inventory: Some((stack.namespace.clone(), stack.name.clone())),
         ..ReadScope::default()
@@ -83,7 +87,7 @@ pub fn volumes(
             && claim.label(LABEL_CLUSTER).is_some_and(is_deleted)
     });
     let named = |kind: Kind, name: Option<&str>| {
-        name.filter(|it| !it.is_empty()).map(|name| ObjectKey::cluster_scoped(kind, name))
+        name.filter(|name| !name.is_empty()).map(|name| ObjectKey::cluster_scoped(kind, name))
     };
     let referenced = claims.flat_map(|(_, claim)| {
         let volume = named(Kind::PersistentVolume, claim.as_claim().volume_name());

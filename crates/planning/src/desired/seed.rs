@@ -43,9 +43,11 @@ pub fn seed_address<'a>(set: &'a Value, variable: &str) -> Option<&'a str> {
 pub fn with_seed_address(set: &Value, variable: &str, address: &str) -> Value {
     let mut set = set.clone();
     let all = main_env_mut(&mut set["spec"]["template"]);
-    for one in all.into_iter().flatten().filter(|it| it["name"] == variable) {
-        let port = one["value"].as_str().and_then(|it| Some(it.rsplit_once(':')?.1.to_owned()));
-        one["value"] = json!(port.map_or(address.to_owned(), |port| format!("{address}:{port}")));
+    for entry in all.into_iter().flatten().filter(|entry| entry["name"] == variable) {
+        let port = entry["value"]
+            .as_str()
+            .and_then(|endpoint| Some(endpoint.rsplit_once(':')?.1.to_owned()));
+        entry["value"] = json!(port.map_or(address.to_owned(), |port| format!("{address}:{port}")));
     }
     set
 }
@@ -83,7 +85,9 @@ pub fn temporary_seed_address(
         None => {
             let voters = topology?.voters.iter();
             let mut others = voters.filter(|(address, _)| !own.contains(*address));
-            others.find(|(_, voter)| voter.state == MemberState::Running).map(|(it, _)| it.clone())
+            others
+                .find(|(_, voter)| voter.state == MemberState::Running)
+                .map(|(address, _)| address.clone())
         }
     }
 }

@@ -1,7 +1,6 @@
 //! A cluster's Services, and the other objects that concern connections to its members.
 
 pub mod blocked;
-
 pub mod metrics;
 pub mod network_policy;
 
@@ -38,7 +37,6 @@ fn service_port(port: &Port) -> Value {
 /// reach each other to become ready.
 fn governing_service(stack: &Stack, cluster: &Cluster, pool: &Pool) -> (ObjectKey, DesiredObject) {
     let names = stack.pool_names(cluster, pool);
-
     let workload = members::workload(stack, cluster, pool);
     let ports: Vec<Value> = workload.ports.iter().map(service_port).collect();
     let key = ObjectKey::namespaced(Kind::Service, &stack.namespace, &names.service);

@@ -59,11 +59,13 @@ fn volumes_violate_spread(observed: &Observed, pool: &Pool, set: &ObjectKey) -> 
     };
     let mut members: BTreeMap<String, usize> = BTreeMap::new();
     // Departing members still count, because a plan cannot both scale in and restart a pool.
-    let live = observed.objects.get(set).and_then(|it| u32::try_from(it.as_set().replicas()?).ok());
+    let live =
+        observed.objects.get(set).and_then(|set| u32::try_from(set.as_set().replicas()?).ok());
     for ordinal in 0..pool.nodes.max(live.unwrap_or(0)) {
         let claims =
             pool.storage().map(|(content, _)| observed.names().claim(set, content, ordinal));
-        let volume_node = claims.filter_map(|it| storage::node_of_claim(observed, &it)).next();
+        let volume_node =
+            claims.filter_map(|claim| storage::node_of_claim(observed, &claim)).next();
         let host =
             volume_node.and_then(|volume_node| storage::resolve_hostname(observed, volume_node));
         if let Some(host) = host.filter(is_eligible) {

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, tier_address_annotation,
 };
-
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{Cluster, Pool, Stack, Storage};
 use tsinfra_model::wording::count;
@@ -21,7 +20,6 @@ use super::{certificates, labels, members, pending_restart, pod, protection, see
 pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
     let PoolInput { stack, observed, cluster, pool, set } = input;
     let names = stack.pool_names(cluster, pool);
-
     let durability = members::durability(input);
     let spec = ClusterSpec { durability, ..members::spec(stack, cluster) };
     let workload = members::workload_for(&spec, stack, cluster, pool);

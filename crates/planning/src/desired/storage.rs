@@ -82,7 +82,7 @@ impl TierHosts {
         members: usize,
         tiers: impl Iterator<Item = &'a Tier>,
     ) -> Option<usize> {
-        let all: Vec<&BTreeSet<String>> = tiers.filter_map(|it| self.0.get(&it.name)).collect();
+        let all: Vec<&BTreeSet<String>> = tiers.filter_map(|tier| self.0.get(&tier.name)).collect();
         let fewest = all.iter().min_by_key(|hosts| hosts.len())?;
         let common = fewest.iter().filter(|host| all.iter().all(|hosts| hosts.contains(*host)));
         Some(common.take(members).count()).filter(|common| *common < members)
@@ -114,9 +114,11 @@ pub fn node_of_volume(volume: &Value) -> Option<&str> {
     let mut terms = VolumeView(volume).node_terms();
     let (Some(term), None) = (terms.next(), terms.next()) else { return None };
     let expressions = |field: &str| term.get(field).and_then(Value::as_array).into_iter().flatten();
-    let labels = expressions("matchExpressions").filter(|it| is_node_label(&it["key"]));
-    let fields = expressions("matchFields").filter(|it| it["key"] == "metadata.name");
-    let mut values = labels.chain(fields).filter(|it| it["operator"] == "In");
+    let labels =
+        expressions("matchExpressions").filter(|expression| is_node_label(&expression["key"]));
+    let fields =
+        expressions("matchFields").filter(|expression| expression["key"] == "metadata.name");
+    let mut values = labels.chain(fields).filter(|expression| expression["operator"] == "In");
     match values.next()?["values"].as_array()?.as_slice() {
         [node_name] => node_name.as_str(),
         _ => None,
@@ -150,7 +152,6 @@ fn class(stack: &Stack, tier: &Tier) -> Option<(ObjectKey, DesiredObject)> {
             (provisioner.as_str(), parameters, *expandable, *binding, provisioner.as_str())
         }
     };
-
     let key = ObjectKey::cluster_scoped(Kind::StorageClass, stack.storage_class(tier));
     let fields = json!({
         "provisioner": provisioner,

@@ -13,12 +13,10 @@ use sha2::{Digest as _, Sha256};
 use tsinfra_model::inventory::compression;
 use tsinfra_model::k8s::fields::hex;
 use tsinfra_model::k8s::job::JobBuilder;
-
 use tsinfra_model::k8s::object::{
     ANNOTATION_ALLOW, ANNOTATION_RELEASE, ANNOTATION_REPLACE_AFTER, ANNOTATION_SCHEDULES,
     ANNOTATION_STACK_DIGEST, ANNOTATION_STORED_STACK, ANNOTATION_WINDOW, Kind, ObjectKey,
 };
-
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{Repair, Stack, Unattended};
 use tsinfra_model::wording::seconds;
@@ -87,8 +85,9 @@ fn cron_job(
 ) -> Value {
     let text = stack.to_stored();
     // Compression may give different bytes on different CPUs, which must not look like a change.
-    let unchanged = live.filter(|it| stored_text(it).is_ok_and(|stored| stored == *text));
-    let packed = unchanged.and_then(|it| it.annotation(ANNOTATION_STORED_STACK));
+    let unchanged =
+        live.filter(|cron_job| stored_text(cron_job).is_ok_and(|stored| stored == *text));
+    let packed = unchanged.and_then(|cron_job| cron_job.annotation(ANNOTATION_STORED_STACK));
     let mut container = json!({
         "name": "tsinfra",
         "image": registry::resolve(stack, &unattended.image),
@@ -187,7 +186,7 @@ pub fn stored_stack(cron_job: &LiveObject) -> Result<Stack, String> {
     let is_intact =
         |text: &String| cron_job.annotation(ANNOTATION_STACK_DIGEST) == Some(&digest(text));
     let text = stored_text(cron_job)
-        .and_then(|it| Some(it).filter(is_intact).ok_or("it was edited".to_owned()));
+        .and_then(|text| Some(text).filter(is_intact).ok_or("it was edited".to_owned()));
     let stack = text.and_then(|text| Stack::from_stored(&text));
     stack.map_err(|why| {
         format!("the stack in the CronJob is unreadable: {why}. Apply the stack again")

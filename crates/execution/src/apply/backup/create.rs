@@ -38,7 +38,9 @@ pub(super) async fn survey(
         return Err(failed(format!("backup {id} already exists. Check this computer's clock")));
     }
     let mut definitions = databases::watch_definitions(run).await?;
-    definitions.omitted.extend(run.engine()?.omissions().iter().map(|it| (*it).to_owned()));
+    definitions
+        .omitted
+        .extend(run.engine()?.omissions().iter().map(|omission| (*omission).to_owned()));
     let mut before = BTreeMap::new();
     for database in &definitions.databases {
         let read = async {
@@ -46,7 +48,7 @@ pub(super) async fn survey(
             let mut all = Vec::new();
             for range in [TIMELESS]
                 .into_iter()
-                .chain(bounds.into_iter().flat_map(|it| ranges::divide(database, it, time)))
+                .chain(bounds.into_iter().flat_map(|bounds| ranges::divide(database, bounds, time)))
             {
                 all.push((range, databases::fingerprint(run, database, range).await?));
             }
@@ -133,8 +135,10 @@ async fn compare_with_before(
 /// Takes the statement of each definition from after the cut. A sequence must not continue below the values in the exported rows.
 fn update_statements(definitions: &mut Definitions, later: &Definitions) {
     for database in &mut definitions.databases {
-        let later = later.database(&database.name).into_iter().flat_map(|it| &it.definitions);
-        let later: BTreeMap<&str, &Definition> = later.map(|it| (it.key.as_str(), it)).collect();
+        let later =
+            later.database(&database.name).into_iter().flat_map(|database| &database.definitions);
+        let later: BTreeMap<&str, &Definition> =
+            later.map(|definition| (definition.key.as_str(), definition)).collect();
         for definition in &mut database.definitions {
             if let Some(later) = later.get(definition.key.as_str()) {
                 definition.parts.clone_from(&later.parts);
@@ -151,7 +155,7 @@ pub(super) async fn commit(
     let tags = manifest.backup.tags(SnapshotKind::Manifest);
     catalog.snapshots.push(repository::write(run, tags, manifest.encode().map_err(failed)?).await?);
     Ok(BackupResult::Created {
-        added_bytes: manifest.members.values().map(|it| it.added_bytes).sum(),
+        added_bytes: manifest.members.values().map(|files| files.added_bytes).sum(),
         changed_values: manifest.counts().1,
         backup: manifest.backup,
         omitted: manifest.definitions.omitted,

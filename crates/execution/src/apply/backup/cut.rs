@@ -39,7 +39,6 @@ async fn export(
 ) -> Result<Vec<ExportUnit>, StepOutcome> {
     await_replicas(run).await?;
     let (topology, units) = read_units(run, definitions, every_replica).await?;
-
     let mut by_member: BTreeMap<&str, Vec<ExportUnit>> = BTreeMap::new();
     for unit in &units {
         by_member.entry(host(&unit.member)).or_default().push(unit.clone());

@@ -1,7 +1,6 @@
 //! Typed access to the database of a backup or a restore.
 
 use db_engine::backup::{DatabaseDefinition, Definitions, Fingerprint, TimeRange};
-
 use db_engine::engine::Topology;
 use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
 use tsinfra_model::observed::{DatabaseView, Observed, ReadScope};
@@ -29,7 +28,11 @@ async fn read_members(run: TaskRun<'_>) -> Result<(Topology, Observed), StepOutc
         }
         _ => return Err(failed("no member is ready")),
     };
-    match plan.basis.databases.get(&scope.cluster).filter(|it| it.cluster_id != topology.cluster_id)
+    match plan
+        .basis
+        .databases
+        .get(&scope.cluster)
+        .filter(|known| known.cluster_id != topology.cluster_id)
     {
         Some(known) => Err(StepOutcome::ClusterIdMismatch(format!(
             "the database reports cluster ID {} instead of {}",

@@ -127,7 +127,14 @@ async fn check_claims(run: TaskRun<'_>, members: &[&str], nodes: usize) -> Resul
     let gets = members.iter().copied().chain(repository).map(key).collect();
     let observed = run.context.world.observe(&ReadScope { gets, ..ReadScope::default() }).await?;
     let has_mode = |name: &str, mode: &str| {
-        Some(observed.objects.get(&key(name))?.as_claim().access_modes().any(|it| it == mode))
+        Some(
+            observed
+                .objects
+                .get(&key(name))?
+                .as_claim()
+                .access_modes()
+                .any(|offered| offered == mode),
+        )
     };
     if let Some(name) = members.iter().find(|name| has_mode(name, "ReadWriteOncePod") == Some(true))
     {
@@ -307,11 +314,12 @@ pub(super) async fn with_cause(run: TaskRun<'_>, error: String) -> String {
 
 /// Explains why a Job is no longer running, or returns `None` if it is.
 async fn why_ended(run: TaskRun<'_>, Worker { job, pod, member, .. }: &Worker) -> Option<String> {
-    let members = Vec::from_iter(member.iter().map(|it| it.pod.clone()));
+    let members = Vec::from_iter(member.iter().map(|member| member.pod.clone()));
     let observed = observe(run, std::slice::from_ref(job), &members).await.ok()?;
-    let live = |key: &ObjectKey| observed.objects.get(key).filter(|it| !it.is_terminating());
+    let live =
+        |key: &ObjectKey| observed.objects.get(key).filter(|object| !object.is_terminating());
     if let Some(member) =
-        member.as_ref().filter(|it| live(&it.pod).is_none_or(|pod| pod.uid() != it.uid))
+        member.as_ref().filter(|member| live(&member.pod).is_none_or(|pod| pod.uid() != member.uid))
     {
         return Some(format!(
             "the pod of member {} was deleted, which also ends its Job",

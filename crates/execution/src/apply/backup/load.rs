@@ -57,10 +57,10 @@ pub(super) async fn select(
     let prefix = format!("{}.", &hex(&Sha256::digest(request))[..8]);
     let marks = if target == RestoreTarget::Resumed { marks(run).await? } else { BTreeSet::new() };
     let started =
-        marks.iter().find_map(|it| it.strip_prefix(&prefix).filter(|id| !id.contains('.')));
+        marks.iter().find_map(|mark| mark.strip_prefix(&prefix).filter(|id| !id.contains('.')));
     let id = source.id.clone().or(started.map(str::to_owned));
     let backup = catalog.select(&RestoreSource { id, ..source.clone() }).map_err(failed)?;
-    if let Some(started) = started.filter(|it| *it != backup.id) {
+    if let Some(started) = started.filter(|id| *id != backup.id) {
         return Err(failed(format!(
             "an interrupted restore has loaded a part of backup {started}. Restore that backup, or delete what was loaded first"
         )));
@@ -107,7 +107,7 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
     let Some(part) = part else { return Ok(()) };
     if manifest.definitions.database(&part.database).is_none() {
         let names: Vec<&str> =
-            manifest.definitions.databases.iter().map(|it| it.name.as_str()).collect();
+            manifest.definitions.databases.iter().map(|database| database.name.as_str()).collect();
         let known =
             if names.is_empty() { "no databases".to_owned() } else { summarize_names(&names) };
         return Err(failed(format!(
@@ -130,13 +130,19 @@ impl RestoreProgress {
     /// Returns the databases to restore: each one's name in the backup, and its definition under the target's name.
     pub(super) fn databases(&self) -> Vec<(&str, DatabaseDefinition)> {
         let all = self.manifest.definitions.databases.iter();
-        let selected =
-            all.filter(|it| self.part.as_ref().is_none_or(|part| part.database == it.name));
-        let name = |it: &DatabaseDefinition| {
-            self.part.as_ref().map_or(&it.name, |part| &part.target).clone()
+        let selected = all.filter(|database| {
+            self.part.as_ref().is_none_or(|part| part.database == database.name)
+        });
+        let name = |database: &DatabaseDefinition| {
+            self.part.as_ref().map_or(&database.name, |part| &part.target).clone()
         };
         selected
-            .map(|it| (it.name.as_str(), DatabaseDefinition { name: name(it), ..it.clone() }))
+            .map(|database| {
+                (
+                    database.name.as_str(),
+                    DatabaseDefinition { name: name(database), ..database.clone() },
+                )
+            })
             .collect()
     }
 }
@@ -156,10 +162,12 @@ pub(super) async fn run(
     let live = define(run, &member, &mut restore, RestoreStage::First, existing.clone()).await?;
     let live = define(run, &member, &mut restore, RestoreStage::BeforeRows, live).await?;
     let selected = restore.databases();
-    let ticks = |it: &DatabaseDefinition| live.database(&it.name).map(|it| it.ticks_per_second);
-    if let Some((name, _)) =
-        selected.iter().find(|(_, it)| ticks(it).is_some_and(|found| found != it.ticks_per_second))
-    {
+    let ticks = |database: &DatabaseDefinition| {
+        live.database(&database.name).map(|found| found.ticks_per_second)
+    };
+    if let Some((name, _)) = selected.iter().find(|(_, database)| {
+        ticks(database).is_some_and(|found| found != database.ticks_per_second)
+    }) {
         return Err(failed(format!(
             "`{name}` has a different timestamp precision in the backup. Restore it with the precision of its source"
         )));
@@ -170,7 +178,7 @@ pub(super) async fn run(
         .values()
         .flat_map(|files| files.units.iter().map(move |unit| (files, unit)));
     let units = units.filter_map(|(files, unit)| {
-        Some((files, unit, &selected.iter().find(|it| it.0 == unit.database)?.1))
+        Some((files, unit, &selected.iter().find(|(source, _)| *source == unit.database)?.1))
     });
     let units: Vec<_> = units.collect();
     for (at, (files, unit, target)) in units.iter().enumerate() {
@@ -214,15 +222,17 @@ pub(super) async fn define(
         return Ok(live);
     }
     let selected: Vec<DatabaseDefinition> =
-        restore.databases().into_iter().map(|it| it.1).collect();
+        restore.databases().into_iter().map(|(_, database)| database).collect();
     let global = &restore.manifest.definitions.global;
     let global = if stage == RestoreStage::First || restore.part.is_none() {
         missing(global, &live.global, stage)
     } else {
         Vec::new()
     };
-    let own: Vec<_> =
-        selected.iter().map(|it| (it.name.as_str(), missing_in(it, &live, stage))).collect();
+    let own: Vec<_> = selected
+        .iter()
+        .map(|database| (database.name.as_str(), missing_in(database, &live, stage)))
+        .collect();
     if global.is_empty() && own.iter().all(|(_, all)| all.is_empty()) {
         return Ok(live);
     }
@@ -273,7 +283,10 @@ fn missing<'a>(
     found: &[Definition],
     stage: RestoreStage,
 ) -> Vec<&'a Definition> {
-    Definition::missing(wanted, found).into_iter().filter(|it| it.stage == stage).collect()
+    Definition::missing(wanted, found)
+        .into_iter()
+        .filter(|definition| definition.stage == stage)
+        .collect()
 }
 
 fn missing_in<'a>(
@@ -283,7 +296,7 @@ fn missing_in<'a>(
 ) -> Vec<&'a Definition> {
     missing(
         &wanted.definitions,
-        live.database(&wanted.name).map_or(&[], |it| &it.definitions),
+        live.database(&wanted.name).map_or(&[], |found| &found.definitions),
         stage,
     )
 }

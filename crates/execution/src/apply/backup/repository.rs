@@ -38,7 +38,7 @@ pub(super) async fn open(run: TaskRun<'_>, create: bool) -> Result<Catalog, Step
     // Each Job can remove only the locks that its own predecessor has left.
     let commands = run.workers.iter().map(|worker| jobs::try_command(run, worker, &open));
     let outputs = run.watch("opening the repository", try_join_all(commands)).await?;
-    match outputs.iter().find(|it| it.exit_code != 0) {
+    match outputs.iter().find(|output| output.exit_code != 0) {
         // Concurrent `restic init` commands all succeed, and leave a repository that cannot be opened.
         Some(output) if output.exit_code == NO_REPOSITORY && create => {
             let init = async |run: TaskRun<'_>| {
@@ -91,7 +91,9 @@ pub(super) async fn expire(
             .await?;
         // restic exits with 0 even if it could not delete a snapshot.
         *catalog = list(run).await?;
-        if let Some(left) = catalog.snapshots.iter().find(|it| snapshots.contains(&it.id)) {
+        if let Some(left) =
+            catalog.snapshots.iter().find(|snapshot| snapshots.contains(&snapshot.id))
+        {
             return Err(failed(format!(
                 "the store did not delete snapshot {}. Check that its keys permit deletion",
                 left.id
@@ -160,9 +162,8 @@ pub(super) async fn save_catalog(
     name: &str,
 ) -> Result<(), StepOutcome> {
     let (world, plan) = (run.context.world, run.context.plan);
-
     let mut backups = catalog.backups();
-    backups.retain(|it| it.series.stack == plan.stack && it.series.name == name);
+    backups.retain(|backup| backup.series.stack == plan.stack && backup.series.name == name);
     let key = cache::key(&plan.namespace, &plan.stack, name);
     let state = Inventory::key(&plan.namespace, &plan.stack);
     let observed = world

@@ -46,7 +46,7 @@ pub(super) async fn run(
         )));
     }
     let mut kept_values = None;
-    if let Some(part) = restore.part.as_ref().filter(|it| it.from.or(it.to).is_some()) {
+    if let Some(part) = restore.part.as_ref().filter(|part| part.from.or(part.to).is_some()) {
         for (_, database) in restore.databases() {
             kept_values = Some(trim(run, &member, &database, part).await?);
         }
@@ -79,7 +79,8 @@ async fn compare(
     let strictness = if may_have_more { Strictness::AtLeast } else { Strictness::Exact };
     let mut all = Comparison::default();
     for (source, database) in restore.databases() {
-        let retention_seconds = live.database(&database.name).and_then(|it| it.retention_seconds);
+        let retention_seconds =
+            live.database(&database.name).and_then(|found| found.retention_seconds);
         let database = DatabaseDefinition { retention_seconds, ..database };
         let what = format!("reading the rows of {}", database.name);
         for RangeFingerprint { range, stable } in
@@ -103,14 +104,16 @@ async fn compare(
             }
             all.compared_values += compared;
             let [start, end] = [range.start, range.end]
-                .map(|it| format_time(it / database.ticks_per_second.max(1)));
+                .map(|ticks| format_time(ticks / database.ticks_per_second.max(1)));
             let when = if range.start < range.end {
                 format!(" from {start} to {end}")
             } else {
                 String::new()
             };
             all.mismatches.extend(
-                mismatches.into_iter().map(|it| format!("in {}{when}, {it}", database.name)),
+                mismatches
+                    .into_iter()
+                    .map(|mismatch| format!("in {}{when}, {mismatch}", database.name)),
             );
         }
     }

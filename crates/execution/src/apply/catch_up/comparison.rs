@@ -113,7 +113,9 @@ impl Comparisons {
                     .await?;
             match round.map(|round| comparison.add(round)) {
                 Ok(ComparisonVerdict::NeedsRound) => {}
-                Ok(ComparisonVerdict::NoGap) => drop(self.finished.insert(id)),
+                Ok(ComparisonVerdict::NoGap) => {
+                    self.finished.insert(id);
+                }
                 Ok(ComparisonVerdict::Gap(gap)) => return Err(gap_outcome(cluster, id, &gap)),
                 Err(why) => {
                     let failures = self.failures.entry(id).or_default();

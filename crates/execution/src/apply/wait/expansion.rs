@@ -36,7 +36,8 @@ fn is_resizing(live: &LiveObject) -> bool {
 }
 
 fn is_true(live: &LiveObject, condition: &str) -> bool {
-    live.condition(condition).is_some_and(|it| it.get("status") == Some(&"True".into()))
+    live.condition(condition)
+        .is_some_and(|condition| condition.get("status") == Some(&"True".into()))
 }
 
 fn pending_reasons(
@@ -47,7 +48,10 @@ fn pending_reasons(
 ) -> Vec<String> {
     let mut why = Vec::new();
     for (name, meaning) in CONDITIONS.iter().filter(|(name, _)| is_true(live, name)) {
-        let message = live.condition(name).and_then(|it| it.get("message")).and_then(Value::as_str);
+        let message = live
+            .condition(name)
+            .and_then(|condition| condition.get("message"))
+            .and_then(Value::as_str);
         why.push(match message.unwrap_or_default() {
             "" => (*meaning).to_owned(),
             message => format!("{meaning}: {message}"),

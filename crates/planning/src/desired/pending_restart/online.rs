@@ -23,7 +23,7 @@ pub(super) const CONTROLLER_REVISION: &str = "controller-revision-hash";
 /// Returns the settings of a pod or a pod template whose values the database can take online.
 pub fn values<'a>(cluster: &Cluster, pod: PodView<'a>) -> BTreeMap<&'a str, &'a str> {
     let engine = driver(cluster.engine);
-    let variables = pod.main_container().into_iter().flat_map(|it| it.literal_env());
+    let variables = pod.main_container().into_iter().flat_map(|container| container.literal_env());
     variables
         .filter(|(name, value)| engine.is_online_setting(&cluster.version, name, value))
         .collect()
@@ -41,7 +41,7 @@ impl OnlineChanges {
         let live = observed
             .objects
             .get(set)
-            .filter(|it| it.has_observed_generation() && !it.has_rolling_update());
+            .filter(|set| set.has_observed_generation() && !set.has_rolling_update());
         let container = live.and_then(|live| live.as_set().template().main_container());
         let (Some(container), Some(topology)) = (container, observed.topology(&cluster.name))
         else {
@@ -50,11 +50,15 @@ impl OnlineChanges {
         let mut changed = values(cluster, StatefulSetView(manifest).template());
         // A variable without a literal value comes from a Secret.
         changed.retain(|name, value| {
-            container.variable(name).is_none_or(|it| it.value().is_some_and(|old| old != *value))
+            container
+                .variable(name)
+                .is_none_or(|variable| variable.value().is_some_and(|old| old != *value))
         });
         let is_running = |(key, pod): (&ObjectKey, &LiveObject)| {
             pod.is_serving()
-                && topology.on_host(&key.name).is_some_and(|(it, _)| topology.running(it).is_ok())
+                && topology
+                    .on_host(&key.name)
+                    .is_some_and(|(address, _)| topology.running(address).is_ok())
         };
         if changed.is_empty() || !observed.pods_of(set).all(is_running) {
             return Self::default();
@@ -74,7 +78,7 @@ impl OnlineChanges {
         let mut running: BTreeSet<&str> = revisions(&live.value).collect();
         if !self.0.is_empty() {
             let used = observed.pods_of(set).filter_map(|(_, pod)| pod.label(CONTROLLER_REVISION));
-            running = used.filter(|it| running.contains(it)).collect();
+            running = used.filter(|revision| running.contains(revision)).collect();
             running.extend(live.as_set().update_revision());
         }
         if running.is_empty() {
@@ -83,8 +87,8 @@ impl OnlineChanges {
         let changed = fields::changed_fields(manifest, &live.value, &live.own_fields(manifest));
         if changed
             .iter()
-            .filter_map(|it| it.strip_prefix(".spec.template"))
-            .all(|it| self.covers(it))
+            .filter_map(|path| path.strip_prefix(".spec.template"))
+            .all(|path| self.covers(path))
         {
             manifest["metadata"]["annotations"][ANNOTATION_ONLINE_REVISIONS] =
                 json!(Vec::from_iter(running).join(","));

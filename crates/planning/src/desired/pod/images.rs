@@ -30,7 +30,8 @@ pub fn of_stack(stack: &Stack) -> BTreeMap<String, StackImage> {
     for (name, cluster) in &desired.clusters {
         for pool in &cluster.pools {
             let set = desired.objects.get(&pool.stateful_set).into_iter();
-            for source in set.flat_map(|it| of_template(StatefulSetView(&it.manifest).template().0))
+            for source in
+                set.flat_map(|object| of_template(StatefulSetView(&object.manifest).template().0))
             {
                 add(source, stack.pool_address(name, &pool.name).to_string());
             }
@@ -40,11 +41,13 @@ pub fn of_stack(stack: &Stack) -> BTreeMap<String, StackImage> {
         add(&backup.repository.image, backup.address());
     }
     for cluster in stack.clusters.values() {
-        cluster.restore.iter().for_each(|it| {
-            add(&it.repository.image, stack.cluster_address(&cluster.name).to_string())
-        });
+        if let Some(source) = &cluster.restore {
+            add(&source.repository.image, stack.cluster_address(&cluster.name).to_string());
+        }
     }
-    stack.unattended.iter().for_each(|it| add(&it.image, "unattended".to_owned()));
+    if let Some(unattended) = &stack.unattended {
+        add(&unattended.image, "unattended".to_owned());
+    }
     let has_jobs = |tier: &&Tier| tier.prepare.is_some() || tier.recycle == Recycle::Scrub;
     for tier in stack.storage.values().filter(has_jobs) {
         add(&stack.helper_image, stack.tier_address(&tier.name).to_string());

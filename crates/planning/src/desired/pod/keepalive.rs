@@ -4,7 +4,6 @@
 //! sender's wait, by default after 2 hours.
 
 use db_engine::cluster::version_numbers;
-
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::k8s::views::PodView;

@@ -19,9 +19,11 @@ pub(in crate::desired) fn apply(template: &mut Value, pool: &Pool, container: &s
     let Some(spec) = pool.pod.patch.for_container(container) else { return Vec::new() };
     let mut patch = json!({ "spec": spec });
     // An adopted pool can have its own name for the database container.
-    let live_name =
-        PodView(template).main_container().and_then(|it| it.name()).unwrap_or(container);
-    for entry in containers_mut(&mut patch).filter(|it| name_of(it) == container) {
+    let live_name = PodView(template)
+        .main_container()
+        .and_then(|container| container.name())
+        .unwrap_or(container);
+    for entry in containers_mut(&mut patch).filter(|entry| name_of(entry) == container) {
         entry["name"] = json!(live_name);
     }
     let Some(spec) = pod_patch::merge(&template["spec"], &patch["spec"]) else {
@@ -53,7 +55,8 @@ fn digest(patch: &Value) -> String {
         }
     });
     // Field paths do not show the order in which init containers run.
-    let order: Vec<_> = PodView(patch).init_containers().map(|it| it.name()).collect();
+    let order: Vec<_> =
+        PodView(patch).init_containers().map(|container| container.name()).collect();
     let mut digest = fields::manifest_digest(&json!({ "order": order, "patch": public }));
     digest.truncate(DIGEST_LENGTH);
     digest

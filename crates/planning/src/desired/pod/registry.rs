@@ -39,7 +39,8 @@ pub(in crate::desired) fn redirect(stack: &Stack, template: &mut Value) {
 
 /// Returns the images of a pod template's containers and image volumes.
 pub fn of_template(template: &Value) -> BTreeSet<&str> {
-    let containers = all_containers(&template["spec"]).map(|it| &it["image"]);
-    let volumes = items(&template["spec"], "volumes").iter().map(|it| &it["image"]["reference"]);
+    let containers = all_containers(&template["spec"]).map(|container| &container["image"]);
+    let volumes =
+        items(&template["spec"], "volumes").iter().map(|volume| &volume["image"]["reference"]);
     containers.chain(volumes).filter_map(Value::as_str).collect()
 }

@@ -37,14 +37,15 @@ pub fn warnings(stack: &Stack, desired: &Desired, observed: &Observed) -> Vec<St
         let own = own.map(|(key, object)| (&*key.name, &object.manifest));
         let policies: Vec<(&str, &Value)> = foreign.iter().copied().chain(own).collect();
         let blocked = blocked_ports(stack, cluster, &namespace, &policies).into_iter();
-        warnings.extend(blocked.map(|(direction, it)| it.warning(stack, cluster, direction)));
+        warnings.extend(blocked.map(|(direction, ports)| ports.warning(stack, cluster, direction)));
     }
     warnings
 }
 
 fn blocked_clients(stack: &Stack, cluster: &Cluster) -> Option<String> {
     let clients = &cluster.network_policy.as_ref()?.clients;
-    let admits_addresses = clients.iter().any(|it| matches!(it, TrafficSource::Addresses(_)));
+    let admits_addresses =
+        clients.iter().any(|source| matches!(source, TrafficSource::Addresses(_)));
     (cluster.expose.kind != ExposeKind::ClusterIp && !admits_addresses).then(|| {
         format!(
             "{} is exposed outside Kubernetes, but its `network_policy` admits no outside address. Add a `cidr` entry to \
@@ -69,7 +70,7 @@ fn blocked_ports<'a>(
     let pod_labels = |pool: &Pool| labels::for_pod(stack, cluster, pool);
     // Checking against one pool per role keeps the cost linear in the number of pools.
     let peers: BTreeMap<_, _> =
-        cluster.pools.values().map(|it| (it.role, pod_labels(it))).collect();
+        cluster.pools.values().map(|pool| (pool.role, pod_labels(pool))).collect();
     let mut blocked: BTreeMap<TrafficDirection, BlockedPorts<'a>> = BTreeMap::new();
     let mut check = |direction, pod: &Labels, peer: Option<&Labels>, port: TrafficPort<'_>| {
         let peer = peer.map(|peer| (namespace, peer));
@@ -83,7 +84,9 @@ fn blocked_ports<'a>(
     for pool in cluster.pools.values() {
         let (pod, mut ports) = (pod_labels(pool), members::workload(stack, cluster, pool).ports);
         ports.retain(|port| driver(cluster.engine).info().member_ports.contains(&port.number));
-        for (port, peer) in ports.iter().flat_map(|port| peers.values().map(move |it| (port, it))) {
+        for (port, peer) in
+            ports.iter().flat_map(|port| peers.values().map(move |peer| (port, peer)))
+        {
             let port = TrafficPort { protocol: "TCP", number: port.number, name: port.name };
             check(TrafficDirection::Ingress, &pod, Some(peer), port);
             check(TrafficDirection::Egress, peer, Some(&pod), port);

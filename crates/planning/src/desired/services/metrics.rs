@@ -24,7 +24,7 @@ pub fn extra_port(cluster: &Cluster, pool: &Pool, workload: &Workload) -> Option
 /// Returns the pod annotations for `discovery = "annotations"`.
 pub fn annotations(stack: &Stack, cluster: &Cluster, pool: &Pool) -> BTreeMap<String, String> {
     let is_annotated =
-        cluster.metrics.as_ref().map(|it| it.discovery) == Some(Discovery::Annotations);
+        cluster.metrics.as_ref().map(|metrics| metrics.discovery) == Some(Discovery::Annotations);
     let Some(exporter) = members::exporter(cluster, pool).filter(|_| is_annotated) else {
         return BTreeMap::new();
     };
@@ -39,7 +39,8 @@ fn ca_secret(stack: &Stack, cluster: &Cluster, exporter: &Exporter) -> Option<Ob
 }
 
 pub fn key(stack: &Stack, cluster: &Cluster) -> Option<ObjectKey> {
-    let metrics = cluster.metrics.as_ref().filter(|it| it.discovery == Discovery::PodMonitor);
+    let metrics =
+        cluster.metrics.as_ref().filter(|metrics| metrics.discovery == Discovery::PodMonitor);
     metrics.map(|_| ObjectKey::namespaced(Kind::PodMonitor, &stack.namespace, &cluster.name))
 }
 
@@ -51,8 +52,10 @@ pub fn pod_monitor(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, Desir
     for pool in cluster.pools.values() {
         let exporter = members::exporter(cluster, pool)?;
         let declared = members::workload(stack, cluster, pool).ports;
-        let name =
-            declared.iter().find(|it| it.number == exporter.port).map_or(PORT_NAME, |it| it.name);
+        let name = declared
+            .iter()
+            .find(|port| port.number == exporter.port)
+            .map_or(PORT_NAME, |port| port.name);
         endpoints.insert(name, endpoint(stack, cluster, name, &exporter));
         ports.insert(exporter.port.to_string());
     }

@@ -30,7 +30,7 @@ pub fn may_be_crowded(
     observed.pods_of(set).any(|(key, pod)| {
         let Some(node) = pod.as_pod().node_name() else { return false };
         let zone = || {
-            let listed = observed.node(node).flatten().and_then(|it| it.label(LABEL_ZONE));
+            let listed = observed.node(node).flatten().and_then(|node| node.label(LABEL_ZONE));
             listed.or_else(|| pod.label(LABEL_ZONE)).or_else(|| {
                 let member = observed.member(cluster, set, tsinfra_model::names::ordinal(key)?);
                 member.volumes().find_map(|(_, volume)| zone_of_volume(&volume.value))
@@ -66,21 +66,23 @@ impl<'a> Crowding<'a> {
             return None;
         }
         let layout = PoolLayout::new(observed, cluster, set, manifest);
-        let nodes =
-            layout.members.iter().map(|it| it.node.filter(|it| layout.mismatch(it).is_none()));
+        let nodes = layout
+            .members
+            .iter()
+            .map(|member| member.node.filter(|node| layout.mismatch(node).is_none()));
         let nodes: Vec<&LiveObject> = nodes.collect::<Option<_>>()?;
         let at = |level: Spread| {
             let node = *nodes.iter().rev().max_by_key(|node| layout.count(node, level))?;
             let (name, most) = (domain(node, level)?, layout.count(node, level));
             let others = layout.open_nodes().iter();
             let others =
-                others.filter_map(|it| Some((domain(it, level)?, layout.count(it, level))));
+                others.filter_map(|node| Some((domain(node, level)?, layout.count(node, level))));
             let spare = others.min_by_key(|(_, count)| *count);
             let spare = spare.filter(|(_, count)| is_gain(level, most, *count));
             let members = layout.members.iter();
-            let members =
-                members.filter(|it| it.node.and_then(|it| domain(it, level)) == Some(name));
-            let members = members.map(|it| it.key.name.clone()).collect();
+            let members = members
+                .filter(|member| member.node.and_then(|node| domain(node, level)) == Some(name));
+            let members = members.map(|member| member.key.name.clone()).collect();
             // Members that share a zone are normal if the zones are even.
             (spare.is_some() || level == Spread::Node && most > 1).then_some(Self {
                 level,
@@ -91,8 +93,9 @@ impl<'a> Crowding<'a> {
                 is_forced: false,
             })
         };
-        let voters = observed.topology(cluster).into_iter().flat_map(|it| &it.voters);
-        let leader = voters.filter(|(_, it)| it.is_leader).map(|(address, _)| host(address)).next();
+        let voters = observed.topology(cluster).into_iter().flat_map(|topology| &topology.voters);
+        let leader =
+            voters.filter(|(_, voter)| voter.is_leader).map(|(address, _)| host(address)).next();
         let found = [Spread::Zone, Spread::Node].into_iter().filter_map(at);
         let with_moves = found.map(|crowding| {
             let search = |is_forced| match crowding.spare {
@@ -104,7 +107,7 @@ impl<'a> Crowding<'a> {
                 moves => Self { moves, is_forced: true, ..crowding },
             }
         });
-        with_moves.min_by_key(|it| (!it.is_forced, it.moves.is_empty()))
+        with_moves.min_by_key(|crowding| (!crowding.is_forced, crowding.moves.is_empty()))
     }
 }
 
@@ -120,16 +123,19 @@ fn moves(
     leader: Option<&str>,
     is_forced: bool,
 ) -> Vec<ObjectKey> {
-    let movable = layout.members.iter().enumerate().filter(|(_, it)| it.volume_node().is_none());
+    let movable =
+        layout.members.iter().enumerate().filter(|(_, member)| member.volume_node().is_none());
     let mut waiting: Vec<usize> = movable.map(|(index, _)| index).collect();
     let mut moved = Vec::new();
     while moved.len() < MOVES_MAX {
         waiting.sort_by_key(|index| {
             let member = &layout.members[*index];
-            let crowd = member.node.map(|it| [level, Spread::Node].map(|at| layout.count(it, at)));
+            let crowd =
+                member.node.map(|node| [level, Spread::Node].map(|at| layout.count(node, at)));
             (Reverse(crowd), leader == Some(&member.key.name), Reverse(*index))
         });
-        let Some(at) = waiting.iter().position(|it| try_move(&mut layout, *it, level, is_forced))
+        let Some(at) =
+            waiting.iter().position(|index| try_move(&mut layout, *index, level, is_forced))
         else {
             break;
         };
@@ -147,9 +153,9 @@ fn try_move(layout: &mut PoolLayout<'_>, index: usize, level: Spread, is_forced:
     }
     layout.place(index, None);
     let member = &layout.members[index];
-    let can_stay = !layout.rules.iter().any(|it| it.level == level && it.skew == Some(1));
+    let can_stay = !layout.rules.iter().any(|rule| rule.level == level && rule.skew == Some(1));
     let is_target = |node: &&LiveObject| {
-        domain(node, level).is_some_and(|it| Some(it) != domain(from, level))
+        domain(node, level).is_some_and(|name| Some(name) != domain(from, level))
             && is_large_enough(member, node)
     };
     let targets = layout.open_nodes().iter().copied().filter(is_target);
@@ -164,11 +170,13 @@ fn try_move(layout: &mut PoolLayout<'_>, index: usize, level: Spread, is_forced:
 /// True if a node's allocatable CPU and memory cover the requests of a member's database container.
 fn is_large_enough(member: &PlacedMember<'_>, node: &LiveObject) -> bool {
     let container = member.pod.and_then(|pod| pod.as_pod().main_container());
-    let amount = |text: Option<&str>| text?.parse::<Quantity>().ok().map(|it| it.milli());
+    let amount =
+        |text: Option<&str>| text?.parse::<Quantity>().ok().map(|quantity| quantity.milli());
     let node = node.as_node();
     [("cpu", node.allocatable_cpu()), ("memory", node.allocatable_memory())].into_iter().all(
         |(name, allocatable)| {
-            let request = amount(container.and_then(|it| it.resource("requests", name)));
+            let request =
+                amount(container.and_then(|container| container.resource("requests", name)));
             request.zip(amount(allocatable)).is_none_or(|(request, has)| request <= has)
         },
     )

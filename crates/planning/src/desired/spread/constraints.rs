@@ -32,7 +32,7 @@ pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
     let preference = json!({ "weight": 100, "podAffinityTerm": term(LABEL_ZONE) });
     // A pool from an earlier tsinfra does not get the preference, because its members would restart.
     if cluster.spread.is_some()
-        || live.is_none_or(|live| live.preferred_anti_affinity().any(|it| *it == preference))
+        || live.is_none_or(|live| live.preferred_anti_affinity().any(|term| *term == preference))
     {
         let terms = &mut template["spec"]["affinity"]["podAntiAffinity"];
         push(&mut terms["preferredDuringSchedulingIgnoredDuringExecution"], preference);
@@ -80,7 +80,8 @@ fn live_template<'a>(observed: &'a Observed, set: &ObjectKey) -> Option<PodView<
 
 /// True if a pool already runs with this value of `spread`.
 pub fn is_applied(observed: &Observed, set: &ObjectKey, spread: Spread) -> bool {
-    let applied = live_template(observed, set).and_then(|it| annotation(it.0, ANNOTATION_SPREAD));
+    let applied =
+        live_template(observed, set).and_then(|template| annotation(template.0, ANNOTATION_SPREAD));
     applied == Some(spread.as_str())
 }
 
@@ -106,14 +107,14 @@ fn zone_policy(input: PoolInput<'_>, manifest: &Value) -> ZonePolicy {
         rules.iter().any(|rule| rule.level == Spread::Zone)
     });
     // A plan cannot both scale in and restart a pool, so the rules change only after the scale-in.
-    let replicas = observed.objects.get(set).and_then(|it| it.as_set().replicas());
+    let replicas = observed.objects.get(set).and_then(|set| set.as_set().replicas());
     let is_shrinking = live.is_some() && replicas > StatefulSetView(manifest).replicas();
     if is_shrinking || layout.eligible_nodes().next().is_none() {
         return ZonePolicy { is_required: was_required, shares_nodes: false };
     }
     // Tightening the rules restarts every member, which is worthwhile only if there are members to place.
     let mut added =
-        layout.members.iter().skip(replicas.and_then(|it| it.try_into().ok()).unwrap_or(0));
+        layout.members.iter().skip(replicas.and_then(|count| count.try_into().ok()).unwrap_or(0));
     let places_members = live.is_none() || added.any(|member| member.is_new());
     let zones = ZoneShares::new(&layout);
     let is_required = zones.can_be_even() && (was_required || places_members);
@@ -193,7 +194,7 @@ fn pass_zone(template: &mut Value, argument: &str) {
     let shell = ["/bin/sh", "-c", &script, "sh"].map(Value::from);
     let command: Value = shell.into_iter().chain(main.command().cloned()).collect();
     let name = main.0["name"].clone();
-    if let Some(container) = containers_mut(template).find(|it| it["name"] == name) {
+    if let Some(container) = containers_mut(template).find(|container| container["name"] == name) {
         container["command"] = command;
         push(&mut container["env"], variable);
     }

@@ -38,15 +38,22 @@ pub struct SpreadRule {
 /// Returns the rules that a template requires among the pods that `selector` matches.
 pub fn required_rules(template: PodView<'_>, selector: Option<&Value>) -> Vec<SpreadRule> {
     let rule = |term: &Value, skew| {
-        let level = Spread::ALL.into_iter().find(|it| term["topologyKey"] == topology_key(*it))?;
+        let level =
+            Spread::ALL.into_iter().find(|level| term["topologyKey"] == topology_key(*level))?;
         (term.get("labelSelector") == selector).then_some(SpreadRule { level, skew })
     };
-    let constraints = template.spread_constraints().filter(|it| {
-        it["whenUnsatisfiable"] == "DoNotSchedule" && it["nodeTaintsPolicy"] == "Honor"
+    let constraints = template.spread_constraints().filter(|constraint| {
+        constraint["whenUnsatisfiable"] == "DoNotSchedule"
+            && constraint["nodeTaintsPolicy"] == "Honor"
     });
-    let constraints =
-        constraints.filter_map(|it| rule(it, Some(usize::try_from(it["maxSkew"].as_u64()?).ok()?)));
-    template.required_anti_affinity().filter_map(|it| rule(it, None)).chain(constraints).collect()
+    let constraints = constraints.filter_map(|constraint| {
+        rule(constraint, Some(usize::try_from(constraint["maxSkew"].as_u64()?).ok()?))
+    });
+    template
+        .required_anti_affinity()
+        .filter_map(|term| rule(term, None))
+        .chain(constraints)
+        .collect()
 }
 
 #[derive(Clone, Debug)]
@@ -99,7 +106,7 @@ impl<'a> PoolLayout<'a> {
         manifest: &'a Value,
     ) -> Self {
         let view = StatefulSetView(manifest);
-        let replicas = view.replicas().and_then(|it| u32::try_from(it).ok()).unwrap_or(0);
+        let replicas = view.replicas().and_then(|count| u32::try_from(count).ok()).unwrap_or(0);
         let member = |ordinal| {
             let member = observed.member(cluster, set, ordinal);
             let running = member.pod.filter(|pod| !pod.is_terminating());
@@ -127,8 +134,10 @@ impl<'a> PoolLayout<'a> {
     pub fn place(&mut self, index: usize, node: Option<&'a LiveObject>) -> Option<&'a LiveObject> {
         let before = std::mem::replace(&mut self.members.get_mut(index)?.node, node);
         for (node, change) in [(before, -1), (node, 1)] {
-            let Some(node) = node.filter(|it| self.mismatch(it).is_none()) else { continue };
-            for key in Spread::ALL.into_iter().filter_map(|it| Some((it, domain(node, it)?))) {
+            let Some(node) = node.filter(|node| self.mismatch(node).is_none()) else { continue };
+            for key in
+                Spread::ALL.into_iter().filter_map(|level| Some((level, domain(node, level)?)))
+            {
                 let count = self.counts.entry(key).or_default();
                 *count = count.saturating_add_signed(change);
             }
@@ -153,12 +162,13 @@ impl<'a> PoolLayout<'a> {
 
     /// Returns the nodes that accept the pod now.
     pub fn open_nodes(&self) -> &[&'a LiveObject] {
-        self.open.get_or_init(|| self.nodes().filter(|it| self.mismatch(it).is_none()).collect())
+        self.open
+            .get_or_init(|| self.nodes().filter(|node| self.mismatch(node).is_none()).collect())
     }
 
     /// Returns the number of members on a node, or in the node's zone.
     pub fn count(&self, node: &LiveObject, level: Spread) -> usize {
-        domain(node, level).and_then(|it| self.counts.get(&(level, it))).copied().unwrap_or(0)
+        domain(node, level).and_then(|name| self.counts.get(&(level, name))).copied().unwrap_or(0)
     }
 
     /// Returns the required rule that keeps one more member off a node.
@@ -177,7 +187,9 @@ impl<'a> PoolLayout<'a> {
         *self.fewest[level as usize].get_or_init(|| {
             // The scheduler ignores a node that lacks the label of any required constraint.
             let has_labels = |node: &&&LiveObject| {
-                self.rules.iter().all(|it| it.skew.is_none() || domain(node, it.level).is_some())
+                self.rules
+                    .iter()
+                    .all(|rule| rule.skew.is_none() || domain(node, rule.level).is_some())
             };
             let nodes = self.open_nodes().iter().filter(has_labels);
             nodes.map(|node| self.count(node, level)).min().unwrap_or(0)
@@ -210,7 +222,8 @@ impl<'a> PoolLayout<'a> {
         if !member.volumes.iter().any(|volume| scheduling::is_restricted(volume)) {
             return None;
         }
-        let is_zonal = member.volumes.iter().any(|it| scheduling::zone_of_volume(it).is_some());
+        let is_zonal =
+            member.volumes.iter().any(|volume| scheduling::zone_of_volume(volume).is_some());
         let all = member.node.into_iter().chain(self.nodes());
         let mut zones = all.filter(|node| member.reaches(node)).map(zone);
         let first = zones.next()?;

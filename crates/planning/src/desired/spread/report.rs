@@ -38,7 +38,10 @@ pub fn needs_nodes(desired: &Desired, observed: &Observed) -> bool {
         cluster.pools.iter().map(move |pool| (name, &pool.stateful_set))
     });
     pools.any(|(name, set)| {
-        desired.objects.get(set).is_some_and(|it| may_be_crowded(observed, name, set, &it.manifest))
+        desired
+            .objects
+            .get(set)
+            .is_some_and(|object| may_be_crowded(observed, name, set, &object.manifest))
     })
 }
 
@@ -56,7 +59,7 @@ pub(in crate::desired) fn pods_to_move(
     let found = clusters.flat_map(|(name, cluster)| {
         cluster.pools.iter().filter_map(|pool| crowding(desired, observed, name, pool))
     });
-    let pods = found.filter(|it| it.is_forced).flat_map(|it| it.moves);
+    let pods = found.filter(|crowding| crowding.is_forced).flat_map(|crowding| crowding.moves);
     pods.filter_map(|pod| Some(observed.objects.get(&pod)?.uid().to_owned())).collect()
 }
 
@@ -78,7 +81,7 @@ fn is_settled(
     let members: usize = cluster.pools.iter().map(|pool| pool.addresses.len()).sum();
     observed.topology(name).is_some_and(|topology| {
         topology.members.len() == members
-            && topology.members.values().all(|it| it.state == MemberState::Running)
+            && topology.members.values().all(|member| member.state == MemberState::Running)
     }) && cluster.pools.iter().all(is_unchanged)
 }
 
@@ -90,13 +93,13 @@ pub fn warnings<'a>(
 ) -> Vec<SpreadWarning<'a>> {
     let mut all = Vec::new();
     for (name, cluster) in &desired.clusters {
-        let spread = stack.clusters.get(name).and_then(|it| it.spread);
+        let spread = stack.clusters.get(name).and_then(|cluster| cluster.spread);
         for pool in &cluster.pools {
             let set = &pool.stateful_set;
-            all.extend(crowding(desired, observed, name, pool).map(|it| SpreadWarning {
+            all.extend(crowding(desired, observed, name, pool).map(|crowding| SpreadWarning {
                 set,
-                text: describe(&it, desired, observed, spread),
-                is_for_plans: !it.moves.is_empty() || spread == Some(it.level),
+                text: describe(&crowding, desired, observed, spread),
+                is_for_plans: !crowding.moves.is_empty() || spread == Some(crowding.level),
             }));
             let needs_zone = spread == Some(Spread::Zone)
                 && pool.role.stores_data()
@@ -133,7 +136,7 @@ fn describe(
     };
     let pods = || moves.iter().filter_map(|pod| observed.objects.get(pod));
     let names: Vec<&str> = moves.iter().map(|pod| pod.name.as_str()).collect();
-    let prefers_zones = pods().all(|it| it.as_pod().preferred_anti_affinity().next().is_some());
+    let prefers_zones = pods().all(|pod| pod.as_pod().preferred_anti_affinity().next().is_some());
     let fix = if moves.is_empty() {
         "No restart would move a member there, because of the members' volumes or scheduling rules. To separate the \
          members, migrate to a new pool."

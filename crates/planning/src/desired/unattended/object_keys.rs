@@ -24,6 +24,6 @@ pub fn cron_job_key(namespace: &str, stack: &str) -> ObjectKey {
 pub fn keys(stack: &Stack) -> impl Iterator<Item = ObjectKey> {
     let kinds = Kind::ALL
         .into_iter()
-        .filter(|it| it.info().phase == KindPhase::Automation && stack.unattended.is_some());
+        .filter(|kind| kind.info().phase == KindPhase::Automation && stack.unattended.is_some());
     kinds.map(|kind| key(kind, &stack.namespace, &stack.name))
 }

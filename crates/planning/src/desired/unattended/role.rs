@@ -14,19 +14,20 @@ const EXEC: &str = "pods/exec";
 
 /// Returns the rules for namespaced resources if `namespaced`, or else for cluster-scoped ones.
 pub fn rules(stack: &Stack, namespaced: bool) -> Vec<PolicyRule> {
-    let allow = stack.unattended.as_ref().map(|it| it.allow.clone()).unwrap_or_default();
+    let allow =
+        stack.unattended.as_ref().map(|unattended| unattended.allow.clone()).unwrap_or_default();
     let mut all = own_rules(stack, namespaced, AccessLevel::Full);
     for rule in &mut all {
         let resource = rule.resource;
         rule.verbs.retain(|verb| {
             is_always_needed(stack, resource, verb)
-                || allow.iter().any(|it| is_needed(stack, *it, resource, verb))
+                || allow.iter().any(|repair| is_needed(stack, *repair, resource, verb))
         });
     }
     all.extend(drill_rules(stack, namespaced));
     let mut rules: Vec<PolicyRule> = Vec::new();
     for rule in all {
-        if !rule.verbs.is_empty() && !rules.iter().any(|it| it.covers(&rule)) {
+        if !rule.verbs.is_empty() && !rules.iter().any(|kept| kept.covers(&rule)) {
             rules.push(rule);
         }
     }
@@ -44,7 +45,8 @@ fn is_always_needed(stack: &Stack, resource: &str, verb: &str) -> bool {
 }
 
 fn is_needed(stack: &Stack, repair: Repair, resource: &str, verb: &str) -> bool {
-    let phase = Kind::ALL.into_iter().find(|it| it.plural() == resource).map(|it| it.info().phase);
+    let phase =
+        Kind::ALL.into_iter().find(|kind| kind.plural() == resource).map(|kind| kind.info().phase);
     let writes = matches!(verb, "create" | "patch");
     let restarts = (resource, verb) == ("pods", "delete")
         || resource == EXEC && is_met(RuleCondition::RestartsProcesses, stack);
@@ -79,7 +81,8 @@ fn is_needed(stack: &Stack, repair: Repair, resource: &str, verb: &str) -> bool 
 /// Names the resources that the rules can change, for the person who reviews the plan.
 pub(super) fn summary(rules: &[PolicyRule]) -> String {
     let clause = |action: &str, verbs: &[&str]| {
-        let granting = rules.iter().filter(|rule| rule.verbs.iter().any(|it| verbs.contains(it)));
+        let granting =
+            rules.iter().filter(|rule| rule.verbs.iter().any(|verb| verbs.contains(verb)));
         let resources = Vec::from_iter(BTreeSet::from_iter(granting.map(|rule| rule.resource)));
         (!resources.is_empty()).then(|| format!("can {action} {}", resources.join(", ")))
     };
