@@ -3,7 +3,6 @@
 pub(super) mod comparison;
 
 use std::time::Duration;
-use tsinfra_model::wording::seconds;
 
 use db_engine::engine::{Topology, host};
 use db_engine::replication::{BLOCKED, CatchUp, STALL, Verdict, links};
@@ -12,6 +11,7 @@ use tsinfra_model::observed::replication::{holders, unclean_stop};
 use tsinfra_model::observed::{DatabaseScope, Observed, ReadScope};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::{GroupSelection, GroupSelector};
+use tsinfra_model::wording::seconds;
 
 use super::outcome::StepOutcome;
 use super::step_context::StepContext;

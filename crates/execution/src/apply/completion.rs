@@ -10,16 +10,10 @@ use tsinfra_model::world::{ReadError, StepOutput};
 use super::event::StepEventKind;
 use super::lock_guard::POLL_INTERVAL;
 use super::outcome::StepOutcome;
-use super::progress_counts::{
-    ProgressCount, {self},
-};
+use super::progress_counts::{self, ProgressCount};
 use super::retry::ActionAttempt;
-use super::rollback::{
-    RollbackDetector, {self},
-};
-use super::stall::{
-    StallDetector, {self},
-};
+use super::rollback::{self, RollbackDetector};
+use super::stall::{self, StallDetector};
 use super::step_context::StepContext;
 use super::step_progress::{StepProgress, pending};
 use super::wait_loop::{self, Polled};

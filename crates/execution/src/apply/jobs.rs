@@ -4,9 +4,7 @@ use serde_json::Value;
 use tsinfra_model::k8s::object::{Kind, LABEL_TASK, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed, WarningEvent};
-use tsinfra_model::plan::actions::job::{
-    NodeDirectory, TASK_PREPARE, {self},
-};
+use tsinfra_model::plan::actions::job::{self, NodeDirectory, TASK_PREPARE};
 use tsinfra_model::world::StepOutput;
 
 use super::pods;

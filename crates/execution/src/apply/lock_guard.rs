@@ -14,7 +14,7 @@ use std::time::Duration;
 use priority::LockContender;
 use tokio::sync::{Mutex, MutexGuard};
 use tsinfra_model::lock::{
-    LEASE_DURATION, LeaseObserver, LockAvailability, RENEW_DEADLINE, StackLock, {self},
+    self, LEASE_DURATION, LeaseObserver, LockAvailability, RENEW_DEADLINE, StackLock,
 };
 use tsinfra_model::observed::{LiveObject, ObjectVersion, ReadScope};
 use tsinfra_model::plan::step::{Action, StepId};

@@ -11,9 +11,7 @@ use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::step::{Action, Until};
 use tsinfra_model::wording::replica_count;
 
-use super::wait::{
-    StepProgress, {self},
-};
+use super::wait::{self, StepProgress};
 
 /// How many consecutive database polls must show a rollback to confirm it. A single poll may be out of date.
 const ROLLBACK_OBSERVATIONS: u32 = 2;

@@ -8,9 +8,7 @@ use db_engine::engine::host;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::{Action, Step, Until};
-use tsinfra_model::wording::{
-    escape_untrusted, {self},
-};
+use tsinfra_model::wording::{self, escape_untrusted};
 
 use super::outcome::StepOutcome;
 use super::step_context::StepContext;

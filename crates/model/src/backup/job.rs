@@ -3,12 +3,12 @@
 //! A Job has a fixed name, so only one backup or restore can use a member at a time. The Job has none of the stack's labels: it
 //! matches no Service, and an apply does not treat it as a leftover. It ends if tsinfra ends.
 
-use crate::k8s::job::JobBuilder;
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::worker::{CONTAINER, SCRIPT};
 use crate::k8s::fields::hex;
+use crate::k8s::job::JobBuilder;
 use crate::k8s::object::{ANNOTATION_CONTAINER, Kind, LABEL_HOSTNAME, ObjectKey};
 use crate::k8s::views::PodView;
 use crate::observed::LiveObject;
@@ -35,8 +35,8 @@ pub fn key(namespace: &str, subject: &str) -> ObjectKey {
 
 /// Returns the fields that a Job copies from the spec of a member's pod or pod template.
 pub fn inherited_spec(member: &Value) -> Value {
-    let (spec, container) =
-        (&member["spec"], PodView(member).main_container().map(|container| container.0));
+    let spec = &member["spec"];
+    let container = PodView(member).main_container().map(|container| container.0);
     let contexts =
         [Some(spec), container].into_iter().flatten().map(|spec| &spec["securityContext"]);
     let identity = contexts.flat_map(|context| {

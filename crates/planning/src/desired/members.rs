@@ -2,13 +2,13 @@
 
 pub mod password;
 
-use db_engine::engine::Exporter;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::{
     ClientProtocol, ClientSpec, ClusterSpec, Durability, PoolSpec, Role, ScaleOut,
 };
 use db_engine::drivers::driver;
+use db_engine::engine::Exporter;
 use db_engine::workload::{Port, Workload};
 use tsinfra_model::k8s::object::{LABEL_DOMAIN, LABEL_STACK};
 use tsinfra_model::observed::{DatabaseScope, replication};

@@ -6,15 +6,13 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use tsinfra_model::k8s::views::{ContainerView, PodView};
 
 use tsinfra_model::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, Kind, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK, LABEL_TIER,
     ObjectKey, claim_templates, tier_address_annotation,
 };
-use tsinfra_model::names::{
-    NameIndex, ResourceNames, {self},
-};
+use tsinfra_model::k8s::views::{ContainerView, PodView};
+use tsinfra_model::names::{self, NameIndex, ResourceNames};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::addresses::{RenameMap, ResourceAddress, object_name_for};
 use tsinfra_model::stack::nearest::nearest;

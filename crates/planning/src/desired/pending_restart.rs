@@ -12,7 +12,7 @@ use db_engine::drivers::driver;
 use serde_json::{Value, json};
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{
-    ANNOTATION_PENDING_RESTART, ANNOTATION_TEMPLATE_REVISION, ObjectKey, {self},
+    self, ANNOTATION_PENDING_RESTART, ANNOTATION_TEMPLATE_REVISION, ObjectKey,
 };
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::replication::variable;

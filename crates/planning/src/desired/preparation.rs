@@ -1,11 +1,11 @@
 //! Helper Jobs that check, create or wipe a node's directory before its local PersistentVolume is created.
 
 use std::collections::BTreeSet;
-use tsinfra_model::k8s::job::JobBuilder;
 
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tsinfra_model::k8s::fields::hex;
+use tsinfra_model::k8s::job::JobBuilder;
 use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, ObjectKey};
 use tsinfra_model::k8s::views::VolumeView;
 use tsinfra_model::names;

@@ -13,9 +13,7 @@ use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{Pool, Stack, Tier, TierKind};
 
 use super::model::PoolInput;
-use super::storage::{
-    TierHosts, hostname, {self},
-};
+use super::storage::{self, TierHosts, hostname};
 
 /// The `whenUnsatisfiable` value that lets pods share a node.
 const PREFERRED: &str = "ScheduleAnyway";

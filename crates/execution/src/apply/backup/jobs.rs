@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use db_engine::engine::CommandOutput;
 use serde_json::Value;
-use tsinfra_model::backup::job::{
-    LABEL_BACKUP, StagingVolume, {self},
-};
+use tsinfra_model::backup::job::{self, LABEL_BACKUP, StagingVolume};
 use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
 use tsinfra_model::backup::task::{BackupAction, JobPlacement};
 use tsinfra_model::backup::worker::WorkerCommand;

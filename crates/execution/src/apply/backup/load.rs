@@ -3,11 +3,11 @@
 //! A mark on that member's volume records each loaded unit, so an interrupted restore continues with the same backup.
 
 use std::collections::BTreeSet;
-use tsinfra_model::backup::catalog::Catalog;
 
 use db_engine::backup::{DatabaseDefinition, Definition, Definitions, RestoreStage};
 use db_engine::cluster::version_numbers;
 use sha2::{Digest as _, Sha256};
+use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::request::{DataOperation, MemberHandle};
 use tsinfra_model::backup::task::RestoreTarget;
@@ -129,21 +129,15 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
 impl RestoreProgress {
     /// Returns the databases to restore: each one's name in the backup, and its definition under the target's name.
     pub(super) fn databases(&self) -> Vec<(&str, DatabaseDefinition)> {
-        let all = self.manifest.definitions.databases.iter();
-        let selected = all.filter(|database| {
-            self.part.as_ref().is_none_or(|part| part.database == database.name)
+        let restored = self.manifest.definitions.databases.iter().filter_map(|source| {
+            let name = match &self.part {
+                Some(part) if part.database != source.name => return None,
+                Some(part) => part.target.clone(),
+                None => source.name.clone(),
+            };
+            Some((source.name.as_str(), DatabaseDefinition { name, ..source.clone() }))
         });
-        let name = |database: &DatabaseDefinition| {
-            self.part.as_ref().map_or(&database.name, |part| &part.target).clone()
-        };
-        selected
-            .map(|database| {
-                (
-                    database.name.as_str(),
-                    DatabaseDefinition { name: name(database), ..database.clone() },
-                )
-            })
-            .collect()
+        restored.collect()
     }
 }
 

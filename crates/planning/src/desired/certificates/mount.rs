@@ -15,13 +15,8 @@ pub fn is_mutual(cluster: &Cluster) -> bool {
 pub fn key(stack: &Stack, cluster: &Cluster) -> Option<ObjectKey> {
     let uses_certificates = is_mutual(cluster) && !cluster.is_insecure
         || matches!(cluster.tls, Some(TlsSource::Generated(_)));
-    uses_certificates.then(|| {
-        ObjectKey::namespaced(
-            Kind::Secret,
-            &stack.namespace,
-            certificate_secret_name(&cluster.name),
-        )
-    })
+    let name = || certificate_secret_name(&cluster.name);
+    uses_certificates.then(|| ObjectKey::namespaced(Kind::Secret, &stack.namespace, name()))
 }
 
 /// Returns the key of the Secret in `tls.secret`.

@@ -8,9 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::drivers::driver;
 use serde_json::{Value, json};
 use tsinfra_model::k8s::fields;
-use tsinfra_model::k8s::object::{
-    ANNOTATION_ONLINE_REVISIONS, ObjectKey, {self},
-};
+use tsinfra_model::k8s::object::{self, ANNOTATION_ONLINE_REVISIONS, ObjectKey};
 use tsinfra_model::k8s::views::{PodView, StatefulSetView};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::Cluster;

@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_ZONE, ObjectKey};
-use tsinfra_model::k8s::scheduling::{
-    NodeMismatch, {self},
-};
+use tsinfra_model::k8s::scheduling::{self, NodeMismatch};
 use tsinfra_model::k8s::views::{PodView, StatefulSetView};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::Spread;
