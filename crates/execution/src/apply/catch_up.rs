@@ -8,9 +8,10 @@ use db_engine::engine::{Topology, host};
 use db_engine::replication::{BLOCKED, CatchUp, STALL, Verdict, links};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::replication::{holders, unclean_stop};
-use tsinfra_model::observed::{DatabaseScope, DatabaseView, Observed, ReadScope};
+use tsinfra_model::observed::{DatabaseScope, Observed, ReadScope};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::{GroupSelection, GroupSelector};
+use tsinfra_model::wording::seconds;
 
 use super::outcome::StepOutcome;
 use super::step_context::StepContext;
@@ -19,6 +20,12 @@ use super::step_context::StepContext;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1200);
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the outcome of a step whose replicas still lag after [`TIMEOUT`].
+pub(super) fn timed_out(why: &str) -> StepOutcome {
+    let timeout = seconds(TIMEOUT.as_secs());
+    StepOutcome::TimedOut(format!("replicas did not catch up within {timeout}: {why}"))
+}
 
 /// Reads the replication lag of the selected replicas once. Returns `None` if they have caught up, or else the reason to wait.
 ///
@@ -34,12 +41,8 @@ pub(super) async fn check_lag(
     tracker: &mut CatchUp,
 ) -> Result<Option<String>, StepOutcome> {
     let Some(replicas) = replicas else { return Ok(None) };
-    let view = observed.databases.get(replicas.cluster);
-    let (Some(database), Some(DatabaseView::Available(topology))) =
-        (context.plan.database(replicas.cluster), view)
-    else {
-        return Ok(None);
-    };
+    let Some(database) = context.plan.database(replicas.cluster) else { return Ok(None) };
+    let Some(topology) = observed.topology(replicas.cluster) else { return Ok(None) };
     let groups = replicas.groups(topology);
     if groups.is_empty() {
         return Ok(None);
@@ -51,7 +54,7 @@ pub(super) async fn check_lag(
         Ok(metrics) => metrics,
         Err(error) => return Ok(Some(format!("the replication lag is unknown: {error}"))),
     };
-    if let Some(member) = newly_unclean(context.plan, (database, topology), replicas, &metrics) {
+    if let Some(member) = newly_unclean(context.plan, database, topology, replicas, &metrics) {
         return Err(StepOutcome::Stale(format!(
             "{member} stopped uncleanly, so its replicas may be missing rows"
         )));
@@ -82,16 +85,18 @@ pub(super) async fn check_lag(
 /// Returns a member that a step copies data from, if that member had an unclean stop that the plan does not account for.
 fn newly_unclean<'a>(
     plan: &Plan,
-    (database, topology): (&DatabaseScope, &'a Topology),
+    database: &DatabaseScope,
+    topology: &'a Topology,
     replicas: GroupSelection<'_>,
     metrics: &Observed,
 ) -> Option<&'a str> {
-    let known = plan.inventory.clusters.get(replicas.cluster).map(|it| &it.unclean_stops);
+    let known = plan.inventory.clusters.get(replicas.cluster).map(|cluster| &cluster.unclean_stops);
     replicas.copy_sources(topology).into_iter().map(|address| host(address)).find(|name| {
         let pod =
             metrics.objects.get(&ObjectKey::namespaced(Kind::Pod, &database.namespace, *name));
         let stop = known.and_then(|all| all.get(*name));
-        pod.and_then(|pod| unclean_stop(database, pod))
-            .is_some_and(|evidence| stop.is_none_or(|it| it.is_repaired && it.evidence != evidence))
+        pod.and_then(|pod| unclean_stop(database, pod)).is_some_and(|evidence| {
+            stop.is_none_or(|stop| stop.is_repaired && stop.evidence != evidence)
+        })
     })
 }

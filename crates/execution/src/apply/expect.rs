@@ -39,7 +39,7 @@ pub async fn databases(world: &dyn World, plan: &Plan) -> Result<(), Staleness> 
         observed.map_err(|error| Staleness { reason: error.to_string(), is_transient: false })?;
     let (joining, departing) = (plan.joining_members(), plan.departing_members());
     for (cluster, before) in known {
-        let Some(DatabaseView::Available(topology)) = observed.databases.get(cluster) else {
+        let Some(topology) = observed.topology(cluster) else {
             continue;
         };
         let before = before.without(&departing);
@@ -66,13 +66,13 @@ pub async fn objects(
         None => return Ok(None),
     };
     let read_error = |read_error: ReadError| (first.clone(), read_error.into());
-    let (known, owner) = (&plan.basis.objects, (plan.stack.as_str(), plan.namespace.as_str()));
-    let mut now = world.observe(&snapshot::scope(owner.0, owner.1)).await.map_err(read_error)?;
+    let (known, stack, namespace) = (&plan.basis.objects, &*plan.stack, &*plan.namespace);
+    let mut now = world.observe(&snapshot::scope(stack, namespace)).await.map_err(read_error)?;
     let rest = snapshot::unlisted_scope(known, &now);
     if !rest.gets.is_empty() {
         now.objects.extend(world.observe(&rest).await.map_err(read_error)?.objects);
     }
-    Ok(snapshot::describe_changes(known, owner, &plan.inventory.pools, &now))
+    Ok(snapshot::describe_changes(known, (stack, namespace), &plan.inventory.pools, &now))
 }
 
 /// Checks the preconditions of all incomplete steps, before anything is written.
@@ -118,8 +118,9 @@ pub fn scope(step: &Step, plan: &Plan) -> ReadScope {
         namespace: Some(database.namespace.clone()),
         labels: [(LABEL_CLUSTER.to_owned(), database.cluster.clone())].into(),
     };
-    let checks_peers = step.expects.iter().any(|it| matches!(it, Expect::OthersRunning { .. }))
-        && is_pod_restart(&step.action);
+    let checks_peers =
+        step.expects.iter().any(|expect| matches!(expect, Expect::OthersRunning { .. }))
+            && is_pod_restart(&step.action);
     let lists = databases.iter().filter(|_| checks_peers).map(pods).collect();
     ReadScope { gets, lists, nodes: needs_nodes, databases, ..ReadScope::default() }
 }
@@ -131,11 +132,10 @@ fn is_pod_restart(action: &Action) -> bool {
 /// Describes another member whose pod is terminating or not ready. The database detects that only after its heartbeat timeout.
 fn stopping_peer(expect: &Expect, observed: &Observed) -> Option<String> {
     let Expect::OthersRunning { object, cluster, address, .. } = expect else { return None };
-    let Some(DatabaseView::Available(topology)) = observed.databases.get(cluster) else {
-        return None;
-    };
+    let topology = observed.topology(cluster)?;
     let kind = &topology.members.get(address)?.kind;
-    let peers = topology.members.iter().filter(|(other, it)| *other != address && it.kind == *kind);
+    let peers =
+        topology.members.iter().filter(|(other, member)| *other != address && member.kind == *kind);
     let mut pods =
         peers.map(|(other, _)| ObjectKey { name: host(other).to_owned(), ..object.clone() });
     let down = pods.find(|pod| !observed.objects.get(pod).is_some_and(LiveObject::is_serving))?;
@@ -151,19 +151,16 @@ pub fn find_violation(step: &Step, observed: &Observed) -> Option<String> {
 pub fn is_transient(step: &Step, observed: &Observed) -> bool {
     let is_violated = |expect: &&Expect| violation(expect, &step.action, observed).is_some();
     step.expects.iter().filter(is_violated).all(|expect| {
-        let view = expect.cluster().and_then(|cluster| observed.databases.get(cluster));
+        let topology = expect.cluster().and_then(|cluster| observed.topology(cluster));
         match expect {
             Expect::Ready { object } => observed.objects.contains_key(object),
             Expect::Idle { .. } | Expect::OnlyMoves { .. } => true,
-            Expect::OthersRunning { address, id, .. } => match view {
-                Some(DatabaseView::Available(topology)) => {
-                    topology.members.get(address).is_some_and(|member| member.id == *id)
-                }
-                _ => true,
-            },
+            Expect::OthersRunning { address, id, .. } => topology.is_none_or(|topology| {
+                topology.members.get(address).is_some_and(|member| member.id == *id)
+            }),
             Expect::MemberLost { .. }
             | Expect::MemberUnreachable { .. }
-            | Expect::MemberRemoved { .. } => !matches!(view, Some(DatabaseView::Available(_))),
+            | Expect::MemberRemoved { .. } => topology.is_none(),
             Expect::Absent { .. }
             | Expect::ReplicasSeparated { .. }
             | Expect::DatabaseUnreachable { .. }
@@ -312,13 +309,13 @@ fn database_violation(expect: &Expect, cluster: &str, observed: &Observed) -> Op
         Expect::Idle { .. } => topology.busy_reason(),
         Expect::OnlyMoves { .. } => topology.busy_reason_ignoring_moves(),
         Expect::DatabaseUnreachable { .. } => Some("the database is responding again".to_owned()),
-        Expect::MemberLost { address, id, .. } => why_not_lost(topology, (name, address, *id)),
+        Expect::MemberLost { address, id, .. } => why_not_lost(topology, name, address, *id),
         _ => None,
     }
 }
 
 /// Describes why a member cannot be removed as failed: it runs again, is no longer listed, or another replica holder is down.
-fn why_not_lost(topology: &Topology, (name, address, id): (&str, &String, i64)) -> Option<String> {
+fn why_not_lost(topology: &Topology, name: &str, address: &String, id: i64) -> Option<String> {
     let Some(member) = topology.members.get(address).filter(|member| member.id == id) else {
         return Some(format!("the database no longer lists {name} with id {id}"));
     };

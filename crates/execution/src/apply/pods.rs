@@ -92,22 +92,21 @@ pub fn creation_error(set: &ObjectKey, observed: &Observed) -> Option<String> {
     Some(newest.message.clone())
 }
 
-/// Checks that a pod has restarted in place: it is ready, and its main container's start time differs from `since`.
-pub fn check_restarted(
-    (key, uid): (&ObjectKey, &str),
+/// Describes why a pod has not restarted in place yet. A restarted pod is ready, and its main
+/// container's start time differs from `since`.
+pub(super) fn why_not_restarted(
+    key: &ObjectKey,
+    uid: &str,
     since: Option<&str>,
     observed: &Observed,
-) -> Result<(), String> {
+) -> Option<String> {
     let Some(pod) = observed.objects.get(key).filter(|pod| pod.uid() == uid) else {
-        return Err(format!("pod {} was deleted or replaced", key.name));
+        return Some(format!("pod {} was deleted or replaced", key.name));
     };
     if let Some((_, why)) = why_pod_not_ready(key, pod, observed) {
-        return Err(why);
+        return Some(why);
     }
-    match pod.as_pod().started_at() {
-        now if now == since => Err(format!("{} has not restarted yet", key.name)),
-        _ => Ok(()),
-    }
+    (pod.as_pod().started_at() == since).then(|| format!("{} has not restarted yet", key.name))
 }
 
 /// The reason that a pod is not ready, with its rank (0 is the most informative). `None` if the pod is ready.
@@ -143,9 +142,11 @@ fn diagnose_pod(key: &ObjectKey, pod: &LiveObject, observed: &Observed) -> Optio
         return Some((1, format!("{name}: {claim}")));
     }
     let scheduled = pod.condition("PodScheduled");
-    let is_scheduled = scheduled.is_none_or(|it| it.get("status") != Some(&"False".into()));
+    let is_scheduled =
+        scheduled.is_none_or(|condition| condition.get("status") != Some(&"False".into()));
     if !is_scheduled {
-        let message = scheduled.and_then(|it| it.get("message")).and_then(Value::as_str);
+        let message =
+            scheduled.and_then(|condition| condition.get("message")).and_then(Value::as_str);
         return Some((
             1,
             format!("{name} is unschedulable: {}", message.unwrap_or("no suitable node")),
@@ -173,7 +174,7 @@ fn why_node_unavailable(node: &str, observed: &Observed) -> Option<String> {
         return Some(format!("node {node} no longer exists"));
     };
     let ready = live.condition("Ready")?;
-    let text = |name: &str| ready.get(name).and_then(Value::as_str).filter(|it| !it.is_empty());
+    let text = |name: &str| ready.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
     match (text("status"), text("message")) {
         (Some("True"), _) => None,
         (Some("False"), Some(message)) => Some(format!("node {node} is NotReady: {message}")),
@@ -197,8 +198,10 @@ fn format_time(time: &str) -> String {
 
 /// Whether a pod has progressed since a warning last occurred: a condition changed or a container started.
 fn is_superseded(event: &WarningEvent, pod: &LiveObject) -> bool {
-    let transitions =
-        pod.metadata().conditions().filter_map(|it| it["lastTransitionTime"].as_str());
+    let transitions = pod
+        .metadata()
+        .conditions()
+        .filter_map(|condition| condition["lastTransitionTime"].as_str());
     let started = pod.as_pod().all_statuses().filter_map(|status| status.started_at());
     transitions.chain(started).any(|since| is_before(&event.at, since))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
-use tsinfra_model::observed::{DatabaseView, LiveObject, Observed};
+use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::Until;
 
@@ -34,22 +34,20 @@ impl<'a> PlannedRestarts<'a> {
     }
 }
 
-/// The counts to show while a step waits. `parts` is the step's own progress, as `(done, total)`.
+/// The counts to show while a step waits. `done` and `total` are the step's own progress.
 pub fn counts(
     until: &Until,
     restarts: &PlannedRestarts<'_>,
     observed: &Observed,
-    parts: (u32, u32),
+    done: u32,
+    total: u32,
 ) -> Vec<ProgressCount> {
-    let (done, total) = parts;
     match until {
         Until::RolledOut { .. } => vec![ProgressCount { label: "ready", done, total }],
         Until::Joined { .. } => vec![ProgressCount { label: "serving", done, total }],
         Until::MemberRejoined { object, cluster, .. } => {
-            let serving = match observed.databases.get(cluster) {
-                Some(DatabaseView::Available(topology)) => serving(object, topology, observed),
-                _ => None,
-            };
+            let serving =
+                observed.topology(cluster).and_then(|topology| serving(object, topology, observed));
             count_restarted(object, restarts, observed).into_iter().chain(serving).collect()
         }
         _ => Vec::new(),
@@ -67,7 +65,7 @@ fn count_restarted(
     let (mut done, mut total) = (0, 0);
     for &(pod, old_uid) in restarts {
         let live = observed.objects.get(pod);
-        let has_restarted = live.is_some_and(|it| it.uid() != old_uid && it.is_ready());
+        let has_restarted = live.is_some_and(|pod| pod.uid() != old_uid && pod.is_ready());
         done += u32::from(has_restarted);
         total += 1;
     }

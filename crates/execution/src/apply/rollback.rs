@@ -7,13 +7,11 @@ use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::terms_for_member;
 use db_engine::engine::{MemberState, TopologyMember, host};
 use db_engine::statement::{Mode, Statement};
-use tsinfra_model::observed::{DatabaseView, Observed};
+use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::step::{Action, Until};
 use tsinfra_model::wording::replica_count;
 
-use super::wait::{
-    StepProgress, {self},
-};
+use super::wait::{self, StepProgress};
 
 /// How many consecutive database polls must show a rollback to confirm it. A single poll may be out of date.
 const ROLLBACK_OBSERVATIONS: u32 = 2;
@@ -70,9 +68,7 @@ impl RollbackDetector {
             replica_count(member.regions, terms_for_member(&member.kind))
         ))
     }
-}
 
-impl RollbackDetector {
     /// Describes the failure of the region migration that a step waits for, if the migration was rolled back or never started.
     fn failed_migration(&mut self, until: &Until, observed: &Observed) -> Option<String> {
         let Until::Database { cluster, fact: DatabaseCondition::ReplicasOn { group, members } } =
@@ -83,9 +79,7 @@ impl RollbackDetector {
         if !self.is_retryable {
             return None;
         }
-        let Some(DatabaseView::Available(topology)) = observed.databases.get(cluster) else {
-            return None;
-        };
+        let topology = observed.topology(cluster)?;
         let holders = topology.groups.get(group).filter(|_| topology.busy.is_empty());
         let Some(holders) = holders.filter(|holders| *holders != members) else {
             (self.was_moving, self.unmoved_streak) = (true, 0);
@@ -94,15 +88,14 @@ impl RollbackDetector {
         self.unmoved_streak += 1;
         let names: Vec<&str> = holders.iter().map(|address| host(address)).collect();
         let names = names.join(", ");
-        match self.was_moving {
-            true if self.unmoved_streak >= ROLLBACK_OBSERVATIONS => Some(format!(
-                "the migration of region {group} failed: the region is still on {names}"
-            )),
-            false if self.unmoved_streak >= NOT_STARTED_OBSERVATIONS => Some(format!(
-                "the migration of region {group} did not start: the region is still on {names}"
-            )),
-            _ => None,
-        }
+        let (observations, result) = if self.was_moving {
+            (ROLLBACK_OBSERVATIONS, "failed")
+        } else {
+            (NOT_STARTED_OBSERVATIONS, "did not start")
+        };
+        (self.unmoved_streak >= observations).then(|| {
+            format!("the migration of region {group} {result}: the region is still on {names}")
+        })
     }
 }
 
@@ -112,9 +105,7 @@ fn departing_member<'a>(
     observed: &'a Observed,
 ) -> Option<(&'a str, &'a TopologyMember)> {
     let Until::MemberRemoved { cluster, address, id } = until else { return None };
-    let Some(DatabaseView::Available(topology)) = observed.databases.get(cluster) else {
-        return None;
-    };
+    let topology = observed.topology(cluster)?;
     let member = topology.members.get(address).filter(|member| member.id == *id)?;
     Some((address, member))
 }
@@ -128,7 +119,7 @@ pub fn regions_left(until: &Until, observed: &Observed) -> Option<u64> {
 /// True if the member that a step removes is already draining or removed. The database would reject a second removal.
 pub fn is_removal_started(until: &Until, observed: &Observed) -> bool {
     let Until::MemberRemoved { cluster, .. } = until else { return false };
-    let is_reachable = matches!(observed.databases.get(cluster), Some(DatabaseView::Available(_)));
+    let is_reachable = observed.topology(cluster).is_some();
     let departing_member = departing_member(until, observed);
     is_reachable && departing_member.is_none_or(|(_, member)| member.state == MemberState::Leaving)
 }

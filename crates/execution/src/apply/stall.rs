@@ -8,9 +8,7 @@ use db_engine::engine::host;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::step::{Action, Step, Until};
-use tsinfra_model::wording::{
-    escape_untrusted, {self},
-};
+use tsinfra_model::wording::{self, escape_untrusted};
 
 use super::outcome::StepOutcome;
 use super::step_context::StepContext;
@@ -58,7 +56,7 @@ pub(super) async fn cancel_drain(
         wording::seconds(STALL_TIMEOUT.as_secs())
     );
     let mut permit = None;
-    if let Some((lock_guard, _)) = context.guards {
+    if let Some(lock_guard) = context.lock {
         permit = Some(lock_guard.write_permit().await);
         if let Err(lost) = lock_guard.confirm().await {
             return Some(lost);

@@ -30,7 +30,7 @@ impl ResticSnapshot {
     }
 
     fn series(&self) -> Option<BackupSeries> {
-        let [stack, name, cluster_id] = ["stack", "name", "cluster-id"].map(|it| self.tag(it));
+        let [stack, name, cluster_id] = ["stack", "name", "cluster-id"].map(|name| self.tag(name));
         Some(BackupSeries::new(stack?, name?, cluster_id?))
     }
 
@@ -144,25 +144,50 @@ impl BackupSummary {
     }
 }
 
+/// The reason that a catalog has no single backup to restore.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BackupChoiceError {
+    #[error("backup {id} does not exist. {repository} has {known}")]
+    UnknownId { id: String, repository: String, known: String },
+    #[error(
+        "{repository} has the backups of several clusters. Set `at` to one of their IDs. The newest \
+         are {newest}"
+    )]
+    SeveralClusters { repository: String, newest: String },
+    #[error("{repository} has no backup{origin}")]
+    NoBackup { repository: String, origin: String },
+    /// After a loss, the newest backup can be that of an empty replacement cluster.
+    #[error(
+        "the newest backup, {}, has {} values, but backup {} of an earlier cluster has {}. Choose one \
+         of them with `at` or --at",
+        newest.id, newest.values, earlier.id, earlier.values
+    )]
+    EarlierIsLarger { newest: Box<BackupSummary>, earlier: Box<BackupSummary> },
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
     pub snapshots: Vec<ResticSnapshot>,
 }
 
 impl Catalog {
+    fn of_kind(&self, kind: SnapshotKind) -> impl Iterator<Item = &ResticSnapshot> {
+        self.snapshots.iter().filter(move |snapshot| snapshot.is(kind))
+    }
+
     /// Returns the complete backups, oldest first.
     pub fn backups(&self) -> Vec<BackupSummary> {
         let mut drills: BTreeMap<&str, Verification> = BTreeMap::new();
-        for drill in self.snapshots.iter().filter(|it| it.is(SnapshotKind::Drill)) {
+        for drill in self.of_kind(SnapshotKind::Drill) {
             let times = drill.number("verified").zip(drill.number("restore-seconds"));
             if let Some((id, (time, restore_seconds))) = drill.tag("backup").zip(times) {
                 let newest = drills.entry(id).or_default();
                 *newest = Verification { time, restore_seconds }.max(*newest);
             }
         }
-        for damage in self.snapshots.iter().filter(|it| it.is(SnapshotKind::Damage)) {
+        for damage in self.of_kind(SnapshotKind::Damage) {
             let (id, time) = (damage.tag("backup").unwrap_or_default(), damage.number(FOUND));
-            if drills.get(id).is_some_and(|it| Some(it.time) <= time) {
+            if drills.get(id).is_some_and(|drill| Some(drill.time) <= time) {
                 drills.remove(id);
             }
         }
@@ -177,7 +202,7 @@ impl Catalog {
                 verified: drills.get(id).copied(),
             })
         };
-        let manifests = self.snapshots.iter().filter(|it| it.is(SnapshotKind::Manifest));
+        let manifests = self.of_kind(SnapshotKind::Manifest);
         let mut backups: Vec<BackupSummary> = manifests.filter_map(summary).collect();
         backups.sort_by(|one, other| (one.time, &one.id).cmp(&(other.time, &other.id)));
         backups.dedup_by(|one, other| one.id == other.id);
@@ -186,50 +211,52 @@ impl Catalog {
 
     /// Returns the ID of the snapshot that holds a backup's manifest.
     pub fn manifest(&self, id: &str) -> Option<&str> {
-        let mut manifests = self.snapshots.iter().filter(|it| it.is(SnapshotKind::Manifest));
-        manifests.find(|it| it.tag("backup") == Some(id)).map(|it| it.id.as_str())
+        let mut manifests = self.of_kind(SnapshotKind::Manifest);
+        manifests
+            .find(|snapshot| snapshot.tag("backup") == Some(id))
+            .map(|snapshot| snapshot.id.as_str())
     }
 
     /// Selects the backup to restore.
-    ///
-    /// # Errors
-    /// The problem and its fix.
-    pub fn select(&self, source: &RestoreSource) -> Result<BackupSummary, String> {
+    pub fn select(&self, source: &RestoreSource) -> Result<BackupSummary, BackupChoiceError> {
         let (mut backups, repository) = (self.backups(), source.repository.title());
         if let Some(id) = &source.id {
-            let newest: Vec<&str> = backups.iter().rev().map(|it| it.id.as_str()).collect();
+            let newest: Vec<&str> = backups.iter().rev().map(|backup| backup.id.as_str()).collect();
             let known =
                 if newest.is_empty() { "no backups".to_owned() } else { summarize_names(&newest) };
-            let missing = format!("backup {id} does not exist. {repository} has {known}");
-            return backups.into_iter().find(|it| it.id == *id).ok_or(missing);
+            let missing = BackupChoiceError::UnknownId { id: id.clone(), repository, known };
+            return backups.into_iter().find(|backup| backup.id == *id).ok_or(missing);
         }
-        let maker = |it: &BackupSummary| (it.series.stack.clone(), it.series.name.clone());
-        backups.retain(|it| source.made_by.as_ref().is_none_or(|wanted| *wanted == maker(it)));
-        let newest: BTreeMap<_, _> = backups.iter().map(|it| (maker(it), it.id.clone())).collect();
+        let maker =
+            |backup: &BackupSummary| (backup.series.stack.clone(), backup.series.name.clone());
+        backups
+            .retain(|backup| source.made_by.as_ref().is_none_or(|wanted| *wanted == maker(backup)));
+        let newest: BTreeMap<_, _> =
+            backups.iter().map(|backup| (maker(backup), backup.id.clone())).collect();
         if newest.len() > 1 {
             let all = newest
                 .iter()
                 .map(|((stack, name), id)| format!("{id} (backup.{name} of stack `{stack}`)"));
-            let all = all.collect::<Vec<_>>().join(", ");
-            return Err(format!(
-                "{repository} has the backups of several clusters. Set `at` to one of their IDs. The newest are {all}"
-            ));
+            let newest = all.collect::<Vec<_>>().join(", ");
+            return Err(BackupChoiceError::SeveralClusters { repository, newest });
         }
-        let of = source
-            .made_by
-            .iter()
-            .map(|(stack, name)| format!(" from backup.{name} of stack `{stack}`"));
-        let none = || format!("{repository} has no backup{}", of.collect::<String>());
-        let newest = backups.pop().ok_or_else(none)?;
-        // After a loss, the newest backup can be that of an empty replacement cluster.
-        let earlier: BTreeMap<_, _> = backups.iter().map(|it| (&it.series, it)).collect();
-        let earlier = earlier.into_values().filter(|it| it.series != newest.series);
-        match earlier.filter(|it| it.values > newest.values).max_by_key(|it| it.time) {
+        let Some(newest) = backups.pop() else {
+            let origin = |(stack, name): &(_, _)| format!(" from backup.{name} of stack `{stack}`");
+            let origin = source.made_by.as_ref().map(origin).unwrap_or_default();
+            return Err(BackupChoiceError::NoBackup { repository, origin });
+        };
+        let earlier: BTreeMap<_, _> =
+            backups.iter().map(|backup| (&backup.series, backup)).collect();
+        let earlier = earlier.into_values().filter(|backup| backup.series != newest.series);
+        match earlier
+            .filter(|backup| backup.values > newest.values)
+            .max_by_key(|backup| backup.time)
+        {
             None => Ok(newest),
-            Some(larger) => Err(format!(
-                "the newest backup, {}, has {} values, but backup {} of an earlier cluster has {}. Choose one of them with `at` or --at",
-                newest.id, newest.values, larger.id, larger.values
-            )),
+            Some(larger) => Err(BackupChoiceError::EarlierIsLarger {
+                newest: Box::new(newest),
+                earlier: Box::new(larger.clone()),
+            }),
         }
     }
 
@@ -242,10 +269,8 @@ impl Catalog {
         now: i64,
     ) -> [Vec<String>; 2] {
         let complete: BTreeSet<&str> = self
-            .snapshots
-            .iter()
-            .filter(|it| it.is(SnapshotKind::Manifest))
-            .filter_map(|it| it.tag("backup"))
+            .of_kind(SnapshotKind::Manifest)
+            .filter_map(|snapshot| snapshot.tag("backup"))
             .collect();
         let is_deleted = |snapshot: &&ResticSnapshot| {
             let Some((id, time)) = snapshot.tag("backup").zip(snapshot.number::<i64>("time"))
@@ -257,8 +282,11 @@ impl Catalog {
                 && snapshot.series().as_ref() == Some(series)
                 && (expired.contains(id) || is_orphan)
         };
-        let (manifests, others): (Vec<_>, Vec<_>) =
-            self.snapshots.iter().filter(is_deleted).partition(|it| it.is(SnapshotKind::Manifest));
-        [manifests, others].map(|all| all.into_iter().map(|it| it.id.clone()).collect())
+        let (manifests, others): (Vec<_>, Vec<_>) = self
+            .snapshots
+            .iter()
+            .filter(is_deleted)
+            .partition(|snapshot| snapshot.is(SnapshotKind::Manifest));
+        [manifests, others].map(|all| all.into_iter().map(|snapshot| snapshot.id.clone()).collect())
     }
 }

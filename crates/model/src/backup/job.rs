@@ -8,6 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::worker::{CONTAINER, SCRIPT};
 use crate::k8s::fields::hex;
+use crate::k8s::job::JobBuilder;
 use crate::k8s::object::{ANNOTATION_CONTAINER, Kind, LABEL_HOSTNAME, ObjectKey};
 use crate::k8s::views::PodView;
 use crate::observed::LiveObject;
@@ -34,10 +35,14 @@ pub fn key(namespace: &str, subject: &str) -> ObjectKey {
 
 /// Returns the fields that a Job copies from the spec of a member's pod or pod template.
 pub fn inherited_spec(member: &Value) -> Value {
-    let (spec, container) = (&member["spec"], PodView(member).main_container().map(|it| it.0));
-    let contexts = [Some(spec), container].into_iter().flatten().map(|it| &it["securityContext"]);
+    let spec = &member["spec"];
+    let container = PodView(member).main_container().map(|container| container.0);
+    let contexts =
+        [Some(spec), container].into_iter().flatten().map(|spec| &spec["securityContext"]);
     let identity = contexts.flat_map(|context| {
-        IDENTITY_FIELDS.into_iter().filter_map(|it| Some((it.to_owned(), context.get(it)?.clone())))
+        IDENTITY_FIELDS
+            .into_iter()
+            .filter_map(|field| Some((field.to_owned(), context.get(field)?.clone())))
     });
     let mut security: Map<String, Value> = identity.collect();
     // With `fsGroup`, the kubelet would change the owner of the member's live files.
@@ -47,7 +52,7 @@ pub fn inherited_spec(member: &Value) -> Value {
     security.extend(
         spec["securityContext"]
             .get("seccompProfile")
-            .map(|it| ("seccompProfile".to_owned(), it.clone())),
+            .map(|profile| ("seccompProfile".to_owned(), profile.clone())),
     );
     let copied = [
         "imagePullSecrets",
@@ -90,43 +95,42 @@ pub fn for_repository(
         volumes
             .push(json!({ "name": "repository", "persistentVolumeClaim": { "claimName": claim } }));
     }
-    let mut spec = inherited.clone();
-    spec["restartPolicy"] = json!("Never");
-    spec["hostname"] = json!(job.name);
-    spec["automountServiceAccountToken"] = json!(false);
-    spec["enableServiceLinks"] = json!(false);
-    spec["volumes"] = json!(volumes);
-    spec["containers"] = json!([{
+    let mut pod = inherited.clone();
+    pod["hostname"] = json!(job.name);
+    pod["automountServiceAccountToken"] = json!(false);
+    pod["volumes"] = json!(volumes);
+    let container = json!({
         "name": CONTAINER,
         "image": repository.image,
         "command": ["sh", "-c", SCRIPT, CONTAINER, "serve"],
         "envFrom": [{ "secretRef": { "name": repository.secret, "optional": true } }],
-        "env": [variable("RESTIC_REPOSITORY", &repository.location), variable("OPTIONS", &options.join(" "))],
-        "resources": { "requests": { "cpu": "10m", "memory": "64Mi" }, "limits": { "cpu": "2", "memory": "2Gi" } },
-        "terminationMessagePolicy": "FallbackToLogsOnError",
-        "securityContext": {
-            "allowPrivilegeEscalation": false,
-            "readOnlyRootFilesystem": true,
-            "capabilities": { "drop": ["ALL"], "add": capabilities },
+        "env": [
+            variable("RESTIC_REPOSITORY", &repository.location),
+            variable("OPTIONS", &options.join(" ")),
+        ],
+        "resources": {
+            "requests": { "cpu": "10m", "memory": "64Mi" },
+            "limits": { "cpu": "2", "memory": "2Gi" },
         },
         "volumeMounts": mounts,
-    }]);
-    let metadata = json!({
-        "labels": { LABEL_BACKUP: stack, "sidecar.istio.io/inject": "false" },
-        "annotations": { ANNOTATION_CONTAINER: CONTAINER, "linkerd.io/inject": "disabled" },
     });
-    json!({
-        "apiVersion": Kind::Job.api_version(),
-        "kind": Kind::Job.as_str(),
-        "metadata": { "name": job.name, "namespace": job.namespace, "labels": { LABEL_BACKUP: stack } },
-        "spec": {
-            "backoffLimit": 0,
-            "activeDeadlineSeconds": DEADLINE_SECONDS,
-            // A finished pod would keep the member's PVC from being deleted.
-            "ttlSecondsAfterFinished": 10,
-            "template": { "metadata": metadata, "spec": spec },
-        },
-    })
+    let builder = JobBuilder {
+        labels: [(LABEL_BACKUP.to_owned(), stack.to_owned())].into(),
+        retries: 0,
+        deadline_seconds: DEADLINE_SECONDS,
+        // A finished pod would keep the member's PVC from being deleted.
+        ttl_seconds: Some(10),
+        suspend: None,
+        pull_secrets: Vec::new(),
+        capabilities: Some(capabilities),
+        pod,
+        container,
+    };
+    let namespace = job.namespace.as_deref().unwrap_or_default();
+    let mut manifest = builder.job(namespace, |_| job.name.clone());
+    manifest["spec"]["template"]["metadata"]["annotations"][ANNOTATION_CONTAINER] =
+        json!(CONTAINER);
+    manifest
 }
 
 /// Kubernetes expands `$(NAME)` in a value, and `$$` stands for `$`.
@@ -167,7 +171,8 @@ pub fn for_member(
     job: &ObjectKey,
     stack: &str,
     repository: &Repository,
-    (pod, volume): (&LiveObject, &StagingVolume),
+    pod: &LiveObject,
+    volume: &StagingVolume,
 ) -> Value {
     let mut manifest = for_repository(job, stack, repository, &inherited_spec(&pod.value));
     let name = &pod.value["metadata"]["name"];
@@ -178,21 +183,20 @@ pub fn for_member(
     spec["affinity"] =
         json!({ "podAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [beside] } });
     spec["tolerations"] = json!([{ "operator": "Exists" }]);
-    let push = |list: &mut Value, item: Value| {
-        list.as_array_mut().into_iter().for_each(|it| it.push(item.clone()))
-    };
-    push(
-        &mut spec["volumes"],
-        json!({ "name": "member", "persistentVolumeClaim": { "claimName": volume.claim } }),
-    );
+    let claim = json!({ "name": "member", "persistentVolumeClaim": { "claimName": volume.claim } });
+    push(&mut spec["volumes"], claim);
     let mut mount = json!({ "name": "member", "mountPath": VOLUME_MOUNT });
     if let Some(sub_path) = &volume.sub_path {
         mount["subPath"] = json!(sub_path);
     }
-    push(&mut spec["containers"][0]["volumeMounts"], mount);
-    push(
-        &mut spec["containers"][0]["env"],
-        variable("STAGING", &format!("{VOLUME_MOUNT}{}", volume.relative)),
-    );
+    let container = &mut spec["containers"][0];
+    push(&mut container["volumeMounts"], mount);
+    push(&mut container["env"], variable("STAGING", &format!("{VOLUME_MOUNT}{}", volume.relative)));
     manifest
+}
+
+fn push(list: &mut Value, item: Value) {
+    if let Some(items) = list.as_array_mut() {
+        items.push(item);
+    }
 }

@@ -10,7 +10,9 @@ use tsinfra_model::names;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Cluster, Stack};
 
-use super::{Desired, DesiredObject, DesiredPool, labels};
+use super::labels;
+use super::model::{Desired, DesiredPool};
+use super::object::{DesiredObject, manifest_of};
 
 /// Returns one PodDisruptionBudget for each kind of member that a cluster has: control, storage and compute.
 pub fn objects(
@@ -35,22 +37,16 @@ fn budget(stack: &Stack, cluster: &Cluster, domain: &str) -> Option<(ObjectKey, 
         return None;
     }
     let name = names::budget_name(&cluster.name, domain);
-    let manifest = json!({
-        "apiVersion": Kind::PodDisruptionBudget.api_version(),
-        "kind": Kind::PodDisruptionBudget.as_str(),
-        "metadata": {
-            "name": name,
-            "namespace": stack.namespace,
-            "labels": labels::for_cluster(stack, cluster),
-        },
+    let key = ObjectKey::namespaced(Kind::PodDisruptionBudget, &stack.namespace, name);
+    let fields = json!({
         "spec": {
             "maxUnavailable": 1,
             "selector": { "matchLabels": labels::domain_selector(stack, cluster, domain) },
         },
     });
+    let manifest = manifest_of(&key, labels::for_cluster(stack, cluster), fields);
     let role = labels::domain_title(domain);
     let summary = format!("at most 1 of {members} {role} members unavailable");
-    let key = ObjectKey::namespaced(Kind::PodDisruptionBudget, &stack.namespace, name);
     Some((key, DesiredObject::new(manifest, summary)))
 }
 
@@ -65,7 +61,7 @@ pub fn overlap_warnings(desired: &Desired, observed: &Observed) -> Vec<String> {
             observed
                 .inventory
                 .as_ref()
-                .is_none_or(|it| it.items.get(key).is_none_or(|item| item.released))
+                .is_none_or(|state| state.items.get(key).is_none_or(|item| item.released))
         })
         .collect();
     for pool in desired.clusters.values().flat_map(|cluster| &cluster.pools) {
@@ -112,5 +108,7 @@ fn pod_labels(desired: &Desired, pool: &DesiredPool) -> Option<Labels> {
 
 /// True if a PodDisruptionBudget selects pods with `labels`. An empty selector matches all pods; a missing one matches none.
 fn selects(budget: &Value, labels: &Labels) -> bool {
-    DisruptionBudgetView(budget).selector().is_some_and(|it| matches_selector(it, labels))
+    DisruptionBudgetView(budget)
+        .selector()
+        .is_some_and(|selector| matches_selector(selector, labels))
 }

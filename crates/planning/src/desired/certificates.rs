@@ -6,33 +6,22 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{
-    ANNOTATION_CERTIFICATES, ANNOTATION_NAMES, ANNOTATION_RENEWED, Kind, ObjectKey,
+    ANNOTATION_CERTIFICATES, ANNOTATION_NAMES, ANNOTATION_RENEWED, Kind, ObjectKey, annotation,
 };
 use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::observed::certificates::served::{
-    ANNOTATION_EXTRA_NAMES, ANNOTATION_PREVIOUS_EXPIRY,
+    ANNOTATION_EXPIRY, ANNOTATION_EXTRA_NAMES, ANNOTATION_FINGERPRINT, ANNOTATION_PREVIOUS_EXPIRY,
+    ANNOTATION_SECRET,
 };
-use tsinfra_model::observed::certificates::{
-    ANNOTATION_SERVER_ONLY, {self},
-};
-use tsinfra_model::stack::addresses::certificate_secret_name;
-use tsinfra_model::stack::{Cluster, Stack, TlsSource};
+use tsinfra_model::observed::certificates::{self, ANNOTATION_SERVER_ONLY};
+pub use tsinfra_model::stack::addresses::certificate_secret_name as name;
+use tsinfra_model::stack::{Cluster, Stack};
 
-use super::{DesiredObject, labels, members};
-
-/// Returns the key of a cluster's certificate Secret, or `None` if tsinfra issues no certificates for the cluster.
-pub fn key(stack: &Stack, cluster: &Cluster) -> Option<ObjectKey> {
-    let uses_certificates = mount::is_mutual(cluster) && !cluster.is_insecure
-        || matches!(cluster.tls, Some(TlsSource::Generated(_)));
-    uses_certificates
-        .then(|| ObjectKey::namespaced(Kind::Secret, &stack.namespace, name(&cluster.name)))
-}
-
-/// Returns the name of a cluster's certificate Secret, given the cluster's name before any rename.
-pub fn name(cluster: &str) -> String {
-    certificate_secret_name(cluster)
-}
+pub use self::mount::key;
+use super::model::PoolInput;
+use super::object::{DesiredObject, manifest_of};
+use super::{labels, members};
 
 /// Returns the manifest of a cluster's certificate Secret, without the certificates and private keys.
 pub fn object(
@@ -42,14 +31,9 @@ pub fn object(
 ) -> Option<(ObjectKey, DesiredObject)> {
     let key = key(stack, cluster)?;
     let CertificateIssue { number, renewed } = issue(stack, observed, cluster)?;
-    let mut manifest = json!({
-        "apiVersion": Kind::Secret.api_version(),
-        "kind": Kind::Secret.as_str(),
+    let fields = json!({
         "type": "Opaque",
         "metadata": {
-            "name": key.name,
-            "namespace": stack.namespace,
-            "labels": labels::for_cluster(stack, cluster),
             "annotations": {
                 ANNOTATION_CERTIFICATES: number.to_string(),
                 ANNOTATION_RENEWED: renewed.to_string(),
@@ -57,9 +41,10 @@ pub fn object(
             },
         },
     });
+    let mut manifest = manifest_of(&key, labels::for_cluster(stack, cluster), fields);
     // Members keep the previous certificates until they restart, which an interrupted apply may postpone.
     let stored =
-        observed.objects.get(&key).and_then(|it| it.annotation(ANNOTATION_PREVIOUS_EXPIRY));
+        observed.objects.get(&key).and_then(|secret| secret.annotation(ANNOTATION_PREVIOUS_EXPIRY));
     let previous = observed.expiring.get(&key).map(String::as_str).or(stored);
     let optional = [
         (ANNOTATION_PREVIOUS_EXPIRY, previous.map(str::to_owned)),
@@ -108,16 +93,40 @@ fn issue(stack: &Stack, observed: &Observed, cluster: &Cluster) -> Option<Certif
 
 /// Returns the sequence number of the certificates that a StatefulSet's pods must use. The number is stored in the pod template,
 /// so changing it restarts the pods.
-fn issue_for_members(
-    stack: &Stack,
-    observed: &Observed,
-    cluster: &Cluster,
-    set: &ObjectKey,
-) -> Option<u64> {
+fn issue_for_members(input: PoolInput<'_>) -> Option<u64> {
+    let PoolInput { stack, observed, cluster, set, .. } = input;
     let CertificateIssue { number, renewed } = issue(stack, observed, cluster)?;
     let live = observed.objects.get(set).and_then(|live| template(&live.value));
     let existing = live.map(certificates::issue).filter(|existing| *existing >= renewed);
     Some(existing.unwrap_or(number))
+}
+
+/// Annotates a pod template with the certificate that its pods use. Members read certificates only at startup, so a different
+/// certificate must change the template.
+pub(super) fn annotate(template: &mut Value, input: PoolInput<'_>) {
+    let PoolInput { stack, observed, cluster, set, .. } = input;
+    let Some(secret) = mount::mounted_key(stack, cluster) else { return };
+    let issue = issue_for_members(input);
+    let mut annotations = vec![
+        (ANNOTATION_CERTIFICATES, issue.map(|number| number.to_string())),
+        (ANNOTATION_EXTRA_NAMES, extra_names(cluster)),
+        (ANNOTATION_SECRET, (!mount::is_mutual(cluster)).then(|| secret.name.clone())),
+    ];
+    if let Some(Ok(supplied)) = observed.supplied_certificates.get(&secret) {
+        annotations.push((ANNOTATION_FINGERPRINT, Some(supplied.fingerprint.clone())));
+        annotations.push((ANNOTATION_EXPIRY, Some(supplied.expiry.to_string())));
+    } else if issue.is_none() {
+        // An unusable Secret is refused, and must not also appear as a change.
+        let live = observed.objects.get(set).and_then(|live| self::template(&live.value));
+        let kept =
+            |name| (name, live.and_then(|template| annotation(template, name)).map(str::to_owned));
+        annotations.extend([ANNOTATION_FINGERPRINT, ANNOTATION_EXPIRY].map(kept));
+    }
+    for (name, value) in annotations {
+        if let Some(value) = value {
+            template["metadata"]["annotations"][name] = json!(value);
+        }
+    }
 }
 
 pub fn template(set: &Value) -> Option<&Value> {
@@ -145,7 +154,8 @@ fn names(stack: &Stack, observed: &Observed, cluster: &Cluster) -> String {
     ];
     let set_exists = |name: &&String| {
         let service = name.strip_prefix("*.").and_then(|domain| domain.split('.').next());
-        let service = service.map(|it| ObjectKey::namespaced(Kind::Service, namespace, it));
+        let service =
+            service.map(|service| ObjectKey::namespaced(Kind::Service, namespace, service));
         let set = service.and_then(|service| stack.names.set_of_service(&service));
         set.is_some_and(|set| observed.objects.contains_key(&set))
     };

@@ -1,17 +1,20 @@
 //! The DNS addresses of a cluster's members, and the container settings that the database engine specifies for each pool.
 
-pub(super) mod durability;
 pub mod password;
 
 use std::collections::BTreeSet;
 
-use db_engine::cluster::{ClientProtocol, ClientSpec, ClusterSpec, PoolSpec, Role, ScaleOut};
+use db_engine::cluster::{
+    ClientProtocol, ClientSpec, ClusterSpec, Durability, PoolSpec, Role, ScaleOut,
+};
 use db_engine::drivers::driver;
+use db_engine::engine::Exporter;
 use db_engine::workload::{Port, Workload};
-use tsinfra_model::observed::DatabaseScope;
+use tsinfra_model::k8s::object::{LABEL_DOMAIN, LABEL_STACK};
+use tsinfra_model::observed::{DatabaseScope, replication};
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 
-use super::services::metrics;
+use super::model::PoolInput;
 use super::{certificates, labels, secret_settings};
 
 /// Returns the DNS suffix of a pool's members.
@@ -41,23 +44,28 @@ pub fn workload_for(spec: &ClusterSpec, stack: &Stack, cluster: &Cluster, pool: 
     }
 }
 
+/// Returns a pool's exporter if the stack enables `metrics`.
+pub(super) fn exporter(cluster: &Cluster, pool: &Pool) -> Option<Exporter> {
+    cluster.metrics.as_ref().and_then(|_| cluster.exporter(pool).ok())
+}
+
 pub fn pool_spec(stack: &Stack, cluster: &Cluster, pool: &Pool) -> PoolSpec {
+    let metrics = exporter(cluster, pool).into_iter().flat_map(|exporter| exporter.settings);
+    let metrics = metrics.map(|(name, value)| (name.to_owned(), value));
     PoolSpec {
         role: pool.role,
         domain: domain(stack, cluster, pool),
         memory_bytes: pool.memory.bytes(),
         cpu_milli: pool.cpu.milli(),
-        settings: metrics::settings(cluster, pool)
-            .into_iter()
-            .chain(pool.settings.clone())
-            .collect(),
+        settings: metrics.chain(pool.settings.clone()).collect(),
         separate_volumes: pool.separate_volumes.keys().copied().collect(),
     }
 }
 
 pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
     let seed = cluster.bootstrap_pool().map_or("", |pool| &pool.name);
-    let inherited = stack.names.inherited(&cluster.name).and_then(|it| it.cluster_name.as_ref());
+    let inherited =
+        stack.names.inherited(&cluster.name).and_then(|inherited| inherited.cluster_name.as_ref());
     ClusterSpec {
         name: inherited.unwrap_or(&cluster.name).clone(),
         version: cluster.version.clone(),
@@ -79,6 +87,11 @@ pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
     }
 }
 
+/// True if a cluster's engine can replicate asynchronously.
+pub(super) fn has_replication(cluster: &Cluster) -> bool {
+    driver(cluster.engine).info().replication.is_some()
+}
+
 fn compute_members(stack: &Stack, cluster: &Cluster) -> Vec<String> {
     let pools = cluster.pools.values().filter(|pool| pool.role == Role::Compute);
     pools.flat_map(|pool| addresses(stack, cluster, pool)).collect()
@@ -97,7 +110,7 @@ pub fn database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
     let ports: Vec<Option<u16>> = ports.collect();
     // Storage members that serve no clients can also respond, so the database stays reachable without the others.
     let all_serve =
-        cluster.pools.values().all(|it| it.role == Role::Control || it.role.serves_clients());
+        cluster.pools.values().all(|pool| pool.role == Role::Control || pool.role.serves_clients());
     let labels = if ports.contains(&None) && all_serve {
         labels::serving_selector(stack, cluster)
     } else {
@@ -121,9 +134,13 @@ pub fn database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
 /// Like [`database`], for a cluster whose pods do not have tsinfra's labels yet.
 pub fn foreign_database(stack: &Stack, cluster: &Cluster) -> DatabaseScope {
     let serving = cluster.pools.values().filter(|pool| pool.role != Role::Control);
-    let names = serving.map(|pool| stack.pool_names(cluster, pool)).find(|it| it.is_inherited);
+    let names =
+        serving.map(|pool| stack.pool_names(cluster, pool)).find(|names| names.is_inherited);
     let own = database(stack, cluster);
-    DatabaseScope { labels: names.map_or(own.labels.clone(), |it| it.selector.clone()), ..own }
+    DatabaseScope {
+        labels: names.map_or(own.labels.clone(), |names| names.selector.clone()),
+        ..own
+    }
 }
 
 pub fn databases(stack: &Stack) -> Vec<DatabaseScope> {
@@ -144,7 +161,8 @@ pub fn client_ports(stack: &Stack, cluster: &Cluster) -> Vec<Port> {
 /// Returns [`client_ports`], each with its protocol.
 pub fn client_protocols(stack: &Stack, cluster: &Cluster) -> Vec<(ClientProtocol, Port)> {
     let offered = driver(cluster.engine).client_protocols();
-    let with_protocol = |port: &Port| offered.iter().find(|(_, it)| it == port).cloned();
+    let with_protocol =
+        |port: &Port| offered.iter().find(|(_, candidate)| candidate == port).cloned();
     client_ports(stack, cluster).iter().filter_map(with_protocol).collect()
 }
 
@@ -159,4 +177,25 @@ pub fn default_ports(stack: &Stack, cluster: &Cluster) -> Vec<Port> {
         workload.client_ports.iter().filter_map(|name| port(&workload, name)).collect()
     };
     serving.map(ports).unwrap_or_default()
+}
+
+/// Returns whether a pool replicates synchronously or asynchronously: as the stack sets, or else as the pool or the cluster's
+/// other pools do now. `None` if the stack sets no mode and no existing pod template configures one.
+pub(super) fn durability(input: PoolInput<'_>) -> Option<Durability> {
+    let PoolInput { stack, observed, cluster, set, .. } = input;
+    let inherited = || {
+        let own = observed.objects.get(set).map(|live| &live.value["spec"]["template"]);
+        let orphan = || observed.pods_of(set).next().map(|(_, pod)| &*pod.value);
+        let sibling = || {
+            let sets = observed
+                .sets_of(&cluster.name)
+                .filter(|(_, set)| set.label(LABEL_STACK) == Some(&stack.name));
+            let mut templates = sets.map(|(_, live)| &live.value["spec"]["template"]);
+            templates.find(|template| {
+                template["metadata"]["labels"][LABEL_DOMAIN] != Role::Control.as_str()
+            })
+        };
+        replication::durability(cluster.engine, own.or_else(orphan).or_else(sibling)?)
+    };
+    cluster.durability.or_else(inherited)
 }

@@ -11,15 +11,12 @@ use tsinfra_model::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, Kind, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK, LABEL_TIER,
     ObjectKey, claim_templates, tier_address_annotation,
 };
-use tsinfra_model::names::{
-    NameIndex, ResourceNames, {self},
-};
+use tsinfra_model::k8s::views::{ContainerView, PodView};
+use tsinfra_model::names::{self, NameIndex, ResourceNames};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::addresses::{RenameMap, ResourceAddress, object_name_for};
 use tsinfra_model::stack::nearest::nearest;
 use tsinfra_model::stack::{POOL_NAME_MAX, ResourceMove, Stack};
-
-use super::domain;
 
 /// The names of a stack's clusters, pools and tiers before and after a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -106,7 +103,7 @@ pub fn renames(stack: &Stack, observed: &Observed) -> Renames {
     }
     check_move_sources(stack, &existing, &declared, &mut renames);
     check_object_names(stack, observed.names(), &existing, &mut renames);
-    renames.domain = domain::from_members(&stack.with_original_names(&renames.current), observed)
+    renames.domain = registered_domain(&stack.with_original_names(&renames.current), observed)
         .filter(|domain| *domain != stack.cluster_domain);
     renames
 }
@@ -209,7 +206,9 @@ fn resolve_original_names(
     for (original, current) in in_order {
         let Some(name) = current.iter().chain([original]).find_map(declared_name) else { continue };
         match found.entry(name) {
-            Entry::Vacant(free) => drop(free.insert(original.clone())),
+            Entry::Vacant(free) => {
+                free.insert(original.clone());
+            }
             Entry::Occupied(taken) => {
                 let reason = format!(
                     "cannot rename {} because its new name is already in use",
@@ -223,9 +222,12 @@ fn resolve_original_names(
     let declared: Vec<&String> = match address("") {
         ResourceAddress::Tier(_) => stack.storage.keys().collect(),
         ResourceAddress::Cluster(_) => stack.clusters.keys().collect(),
-        ResourceAddress::Pool(cluster, _) => {
-            stack.clusters.get(&cluster).into_iter().flat_map(|it| it.pools.keys()).collect()
-        }
+        ResourceAddress::Pool(cluster, _) => stack
+            .clusters
+            .get(&cluster)
+            .into_iter()
+            .flat_map(|cluster| cluster.pools.keys())
+            .collect(),
     };
     let declared =
         declared.into_iter().filter(|name| !found.contains_key(*name)).map(|name| address(name));
@@ -253,7 +255,9 @@ fn resolve_original_names(
                     format!("{holder} previously had this name, and its objects still use it");
                 renames.add_conflict(part, reason, "choose a name that has not been used before");
             }
-            None => drop(holders.insert(object_name, part.name().to_owned())),
+            None => {
+                holders.insert(object_name, part.name().to_owned());
+            }
         }
     }
     holders.into_iter().map(|(original, name)| (name, original)).collect()
@@ -273,8 +277,8 @@ fn check_object_names(
     let original = stack.with_original_names(&renames.current);
     let clusters =
         original.clusters.keys().map(|name| (name.clone(), ResourceAddress::cluster(name)));
-    let pools = original.clusters.iter().flat_map(|(cluster, it)| {
-        it.pools.keys().flat_map(move |pool| {
+    let pools = original.clusters.iter().flat_map(|(cluster, declared)| {
+        declared.pools.keys().flat_map(move |pool| {
             let ResourceNames { stateful_set, service, is_inherited, .. } =
                 names.for_pool(&stack.name, cluster, pool).into_owned();
             // A StatefulSet can share the name of its cluster's client Service.
@@ -384,4 +388,43 @@ fn collect_names_from_labels(
         }
         _ => {}
     }
+}
+
+/// Returns the DNS cluster domain in the members' addresses, or `None` if no member's environment
+/// contains one. Members register their addresses at their first start, so the domain comes from the
+/// live objects rather than from the stack.
+fn registered_domain(stack: &Stack, observed: &Observed) -> Option<String> {
+    let domain = format!(".{}.svc.", stack.namespace);
+    [Kind::StatefulSet, Kind::Pod].into_iter().find_map(|kind| {
+        let ours = observed.of_kind(kind).filter(|(key, live)| {
+            live.has_stack_labels(&stack.name, &stack.namespace, key)
+                && live
+                    .label(LABEL_CLUSTER)
+                    .is_some_and(|name| is_bootstrapped(stack, observed, name))
+        });
+        let pods =
+            ours.map(
+                |(_, live)| {
+                    if kind == Kind::Pod { live.as_pod() } else { live.as_set().template() }
+                },
+            );
+        pods.flat_map(PodView::containers).find_map(|container| dns_name_after(container, &domain))
+    })
+}
+
+/// True if a cluster in the stack has been bootstrapped. Only then have its members registered their DNS addresses.
+fn is_bootstrapped(stack: &Stack, observed: &Observed, cluster: &str) -> bool {
+    let responds = observed.topology(cluster).is_some();
+    let is_known = observed.stored_cluster_id(cluster).is_some();
+    stack.clusters.contains_key(cluster) && (is_known || responds)
+}
+
+/// Returns the DNS name that follows `before` in a container's environment variables.
+fn dns_name_after(container: ContainerView<'_>, before: &str) -> Option<String> {
+    container.literal_env().find_map(|(_, value)| {
+        let (_, rest) = value.split_once(before)?;
+        let is_dns_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.');
+        let end = rest.find(|c| !is_dns_char(c)).unwrap_or(rest.len());
+        Some(rest[..end].to_owned())
+    })
 }

@@ -12,15 +12,15 @@ use db_engine::drivers::driver;
 use serde_json::{Value, json};
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{
-    ANNOTATION_PENDING_RESTART, ANNOTATION_TEMPLATE_REVISION, ObjectKey, {self},
+    self, ANNOTATION_PENDING_RESTART, ANNOTATION_TEMPLATE_REVISION, ObjectKey,
 };
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::replication::variable;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::Cluster;
 
-use self::online::OnlineChanges;
-use super::Desired;
+use self::online::{CONTROLLER_REVISION, OnlineChanges};
+use super::model::{Desired, PoolInput};
 
 /// The current revision of tsinfra's pod templates. Raise it with any change that alters the template of an unchanged stack.
 const REVISION: &str = "5";
@@ -36,17 +36,10 @@ const REVISED_FIELDS: [&str; 7] = [
     "volumeMounts",
 ];
 
-/// The pod label that holds the revision of the template that the pod was created from.
-const CONTROLLER_REVISION: &str = "controller-revision-hash";
-
 /// Annotates a StatefulSet's manifest with tsinfra's template version, and the revisions of pods whose restart is deferred.
-pub(super) fn annotate(
-    manifest: &mut Value,
-    observed: &Observed,
-    cluster: &Cluster,
-    set: &ObjectKey,
-) {
-    let online = OnlineChanges::find(manifest, observed, cluster, set);
+pub(super) fn annotate(manifest: &mut Value, input: PoolInput<'_>) {
+    let PoolInput { observed, cluster, set, .. } = input;
+    let online = OnlineChanges::find(manifest, input);
     online.annotate(manifest, observed, set);
     let pending: BTreeSet<&str> = match observed.objects.get(set) {
         Some(live) => pending_revisions(manifest, cluster, live, &online),
@@ -82,14 +75,14 @@ fn pending_revisions<'a>(
     let changed_fields = fields::changed_fields(manifest, &live.value, &live.own_fields(manifest));
     let changed: Vec<&str> = changed_fields
         .iter()
-        .filter_map(|it| it.strip_prefix(".spec.template"))
-        .filter(|it| !online.covers(it))
+        .filter_map(|path| path.strip_prefix(".spec.template"))
+        .filter(|path| !online.covers(path))
         .collect();
     if changed.is_empty() {
         return pending;
     }
-    let templates = (&manifest["spec"]["template"], &live.value["spec"]["template"]);
-    if is_current || !changed.iter().all(|path| is_revised(cluster, templates, path)) {
+    let (wanted, current) = (&manifest["spec"]["template"], &live.value["spec"]["template"]);
+    if is_current || !changed.iter().all(|path| is_revised(cluster, wanted, current, path)) {
         return BTreeSet::new();
     }
     pending.extend(online::revisions(&live.value).chain(live.as_set().update_revision()));
@@ -107,21 +100,21 @@ fn is_outdated_orphan(manifest: &Value, cluster: &Cluster, pod: &LiveObject) -> 
     changed.retain(|path| !pod.as_pod().is_redirected_probe(path));
     !changed.is_empty()
         && PodView(template).patch_digest() == pod.as_pod().patch_digest()
-        && changed.iter().all(|path| is_revised(cluster, (template, &pod.value), path))
+        && changed.iter().all(|path| is_revised(cluster, template, &pod.value, path))
 }
 
 /// True if a pod template differs at `path` because tsinfra was upgraded, not because the stack was edited.
-fn is_revised(cluster: &Cluster, (wanted, live): (&Value, &Value), path: &str) -> bool {
+fn is_revised(cluster: &Cluster, wanted: &Value, live: &Value, path: &str) -> bool {
     if path.starts_with(".spec.securityContext.sysctls") {
         return true;
     }
     let lists = [".spec.containers[name=", ".spec.initContainers[name="];
     let inside = lists.iter().find_map(|list| path.strip_prefix(list)?.split_once("]."));
     let Some((_, field)) = inside else { return false };
-    if let Some((name, _)) = field.strip_prefix("env[name=").and_then(|it| it.split_once(']')) {
+    if let Some((name, _)) = field.strip_prefix("env[name=").and_then(|rest| rest.split_once(']')) {
         let engine = driver(cluster.engine);
-        let tables =
-            std::iter::once(&cluster.settings).chain(cluster.pools.values().map(|it| &it.settings));
+        let tables = std::iter::once(&cluster.settings)
+            .chain(cluster.pools.values().map(|pool| &pool.settings));
         let is_setting =
             tables.flat_map(BTreeMap::keys).any(|setting| engine.setting_variable(setting) == name);
         return engine.is_revised_variable(name)
@@ -149,9 +142,9 @@ fn revisions(set: &Value) -> impl Iterator<Item = &str> {
 impl Desired {
     fn is_pending(&self, set: &ObjectKey, revision: Option<&str>) -> bool {
         let wanted = self.objects.get(set);
-        wanted.is_some_and(|it| {
-            revisions(&it.manifest)
-                .chain(online::revisions(&it.manifest))
+        wanted.is_some_and(|object| {
+            revisions(&object.manifest)
+                .chain(online::revisions(&object.manifest))
                 .any(|pending| Some(pending) == revision)
         })
     }
@@ -164,10 +157,21 @@ impl Desired {
     /// True if a pod matches the stack, and only lacks online settings or template changes from a tsinfra upgrade, which need no
     /// restart now. False if the pod's image cannot be pulled: that pod has never run, so its restart is not deferred.
     pub fn is_pending_restart(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
-        let mut reasons = pod.as_pod().all_statuses().filter_map(|it| it.waiting_reason());
+        let mut reasons = pod.as_pod().all_statuses().filter_map(|status| status.waiting_reason());
         self.is_pending(set, pod.label(CONTROLLER_REVISION))
-            && !reasons
-                .any(|it| matches!(it, "ErrImagePull" | "ImagePullBackOff" | "ImageInspectError"))
+            && !reasons.any(|reason| {
+                matches!(reason, "ErrImagePull" | "ImagePullBackOff" | "ImageInspectError")
+            })
+    }
+
+    /// True if a pod differs from its template only in online settings, so that a restart would change nothing else.
+    pub fn differs_only_online(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
+        let revision = pod.label(CONTROLLER_REVISION);
+        self.objects.get(set).is_some_and(|wanted| {
+            let is_listed = |listed: &str| Some(listed) == revision;
+            online::revisions(&wanted.manifest).any(is_listed)
+                && !revisions(&wanted.manifest).any(is_listed)
+        })
     }
 
     /// Returns the names of a StatefulSet's pods that get template changes from a tsinfra upgrade at their next restart.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::views::{StatefulSetView, main_env_mut};
-use tsinfra_model::observed::{DatabaseView, Observed};
+use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 
 use super::members;
@@ -43,9 +43,11 @@ pub fn seed_address<'a>(set: &'a Value, variable: &str) -> Option<&'a str> {
 pub fn with_seed_address(set: &Value, variable: &str, address: &str) -> Value {
     let mut set = set.clone();
     let all = main_env_mut(&mut set["spec"]["template"]);
-    for one in all.into_iter().flatten().filter(|it| it["name"] == variable) {
-        let port = one["value"].as_str().and_then(|it| Some(it.rsplit_once(':')?.1.to_owned()));
-        one["value"] = json!(port.map_or(address.to_owned(), |port| format!("{address}:{port}")));
+    for entry in all.into_iter().flatten().filter(|entry| entry["name"] == variable) {
+        let port = entry["value"]
+            .as_str()
+            .and_then(|endpoint| Some(endpoint.rsplit_once(':')?.1.to_owned()));
+        entry["value"] = json!(port.map_or(address.to_owned(), |port| format!("{address}:{port}")));
     }
     set
 }
@@ -67,10 +69,7 @@ pub fn temporary_seed_address(
     if !own.contains(&first) {
         return None;
     }
-    let topology = match observed.databases.get(&cluster.name) {
-        Some(DatabaseView::Available(topology)) => Some(topology),
-        _ => None,
-    };
+    let topology = observed.topology(&cluster.name);
     let has_fully_joined = |topology: &Topology| {
         own.iter().all(|address| topology.members.contains_key(address))
             && topology.voters.keys().all(|address| own.contains(address))
@@ -86,7 +85,9 @@ pub fn temporary_seed_address(
         None => {
             let voters = topology?.voters.iter();
             let mut others = voters.filter(|(address, _)| !own.contains(*address));
-            others.find(|(_, voter)| voter.state == MemberState::Running).map(|(it, _)| it.clone())
+            others
+                .find(|(_, voter)| voter.state == MemberState::Running)
+                .map(|(address, _)| address.clone())
         }
     }
 }

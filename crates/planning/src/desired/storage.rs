@@ -13,7 +13,8 @@ use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::{LocalVolume, Reclaim, Stack, Tier, TierKind, VolumeBindingMode};
 
-use super::{DesiredObject, labels};
+use super::labels;
+use super::object::{DesiredObject, manifest_of};
 
 pub fn objects(
     stack: &Stack,
@@ -81,7 +82,7 @@ impl TierHosts {
         members: usize,
         tiers: impl Iterator<Item = &'a Tier>,
     ) -> Option<usize> {
-        let all: Vec<&BTreeSet<String>> = tiers.filter_map(|it| self.0.get(&it.name)).collect();
+        let all: Vec<&BTreeSet<String>> = tiers.filter_map(|tier| self.0.get(&tier.name)).collect();
         let fewest = all.iter().min_by_key(|hosts| hosts.len())?;
         let common = fewest.iter().filter(|host| all.iter().all(|hosts| hosts.contains(*host)));
         Some(common.take(members).count()).filter(|common| *common < members)
@@ -113,9 +114,11 @@ pub fn node_of_volume(volume: &Value) -> Option<&str> {
     let mut terms = VolumeView(volume).node_terms();
     let (Some(term), None) = (terms.next(), terms.next()) else { return None };
     let expressions = |field: &str| term.get(field).and_then(Value::as_array).into_iter().flatten();
-    let labels = expressions("matchExpressions").filter(|it| is_node_label(&it["key"]));
-    let fields = expressions("matchFields").filter(|it| it["key"] == "metadata.name");
-    let mut values = labels.chain(fields).filter(|it| it["operator"] == "In");
+    let labels =
+        expressions("matchExpressions").filter(|expression| is_node_label(&expression["key"]));
+    let fields =
+        expressions("matchFields").filter(|expression| expression["key"] == "metadata.name");
+    let mut values = labels.chain(fields).filter(|expression| expression["operator"] == "In");
     match values.next()?["values"].as_array()?.as_slice() {
         [node_name] => node_name.as_str(),
         _ => None,
@@ -149,11 +152,8 @@ fn class(stack: &Stack, tier: &Tier) -> Option<(ObjectKey, DesiredObject)> {
             (provisioner.as_str(), parameters, *expandable, *binding, provisioner.as_str())
         }
     };
-    let name = stack.storage_class(tier);
-    let mut manifest = json!({
-        "apiVersion": Kind::StorageClass.api_version(),
-        "kind": Kind::StorageClass.as_str(),
-        "metadata": { "name": name, "labels": labels::for_tier(stack, &tier.name) },
+    let key = ObjectKey::cluster_scoped(Kind::StorageClass, stack.storage_class(tier));
+    let fields = json!({
         "provisioner": provisioner,
         "reclaimPolicy": policy(tier.reclaim),
         "volumeBindingMode": match binding {
@@ -162,6 +162,7 @@ fn class(stack: &Stack, tier: &Tier) -> Option<(ObjectKey, DesiredObject)> {
         },
         "allowVolumeExpansion": expandable,
     });
+    let mut manifest = manifest_of(&key, labels::for_tier(stack, &tier.name), fields);
     if !parameters.is_empty() {
         manifest["parameters"] = json!(parameters);
     }
@@ -170,8 +171,7 @@ fn class(stack: &Stack, tier: &Tier) -> Option<(ObjectKey, DesiredObject)> {
         manifest["metadata"]["annotations"] = json!({ ANNOTATION_CURRENT_ADDRESS: address });
     }
     let summary = format!("tier `{}`: {what}, {}", address.name(), policy(tier.reclaim));
-    let object = DesiredObject::new(manifest, summary);
-    Some((ObjectKey::cluster_scoped(Kind::StorageClass, name), object))
+    Some((key, DesiredObject::new(manifest, summary)))
 }
 
 fn volume_name(stack: &Stack, tier: &Tier, volume: &LocalVolume) -> String {
@@ -184,11 +184,8 @@ fn persistent_volume(
     tier: &Tier,
     volume: &LocalVolume,
 ) -> (ObjectKey, DesiredObject) {
-    let name = volume_name(stack, tier, volume);
-    let manifest = json!({
-        "apiVersion": Kind::PersistentVolume.api_version(),
-        "kind": Kind::PersistentVolume.as_str(),
-        "metadata": { "name": name, "labels": labels::for_tier(stack, &tier.name) },
+    let key = ObjectKey::cluster_scoped(Kind::PersistentVolume, volume_name(stack, tier, volume));
+    let fields = json!({
         "spec": {
             "capacity": { "storage": volume.capacity.to_string() },
             "accessModes": ["ReadWriteOnce"],
@@ -199,9 +196,9 @@ fn persistent_volume(
             "nodeAffinity": node_affinity(&volume.node),
         },
     });
+    let manifest = manifest_of(&key, labels::for_tier(stack, &tier.name), fields);
     let summary = format!("{} ({}) on {}", volume.path, volume.capacity, volume.node);
-    let object = DesiredObject::new(manifest, summary);
-    (ObjectKey::cluster_scoped(Kind::PersistentVolume, name), object)
+    (key, DesiredObject::new(manifest, summary))
 }
 
 fn node_affinity(node: &str) -> Value {

@@ -3,24 +3,29 @@
 //! The CronJob also stores the stack. One write therefore changes the image, the schedule and the stack together, and makes the
 //! plan of a run in progress stale.
 
-mod approval;
+pub(super) mod object_keys;
 pub mod role;
+
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tsinfra_model::inventory::compression;
 use tsinfra_model::k8s::fields::hex;
-use tsinfra_model::k8s::kinds::KindPhase;
+use tsinfra_model::k8s::job::JobBuilder;
 use tsinfra_model::k8s::object::{
-    ANNOTATION_RELEASE, ANNOTATION_STACK_DIGEST, ANNOTATION_STORED_STACK, Kind, ObjectKey,
+    ANNOTATION_ALLOW, ANNOTATION_RELEASE, ANNOTATION_REPLACE_AFTER, ANNOTATION_SCHEDULES,
+    ANNOTATION_STACK_DIGEST, ANNOTATION_STORED_STACK, ANNOTATION_WINDOW, Kind, ObjectKey,
 };
-use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed};
-use tsinfra_model::stack::{Stack, Unattended};
+use tsinfra_model::stack::{Repair, Stack, Unattended};
 use tsinfra_model::wording::seconds;
 
-use super::pod::images;
-use super::{DesiredObject, labels};
+use self::object_keys::RBAC_GROUP;
+pub use self::object_keys::{cron_job_key, key, keys};
+use super::labels;
+use super::object::{DesiredObject, manifest_of};
+use super::pod::registry;
 
 /// The label of the runs' pods. Its value is the stack's name. The pods have no stack label, so they never count as members.
 pub const LABEL_UNATTENDED: &str = "tsinfra.dev/unattended-of";
@@ -34,44 +39,15 @@ pub const BINDINGS: [(Kind, Kind); 2] =
 
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
-
 /// The longest time of one run. A pod that never starts would otherwise block all later runs. A longer repair continues in the
 /// next run.
 const DEADLINE_SECONDS: u64 = 86_400;
 
-/// Returns the key of the stack's object of an [`KindPhase::Automation`] kind.
-pub fn key(kind: Kind, namespace: &str, stack: &str) -> ObjectKey {
-    let name = match kind.group() {
-        RBAC_GROUP => names::unattended_role_name(namespace, stack),
-        _ => names::unattended_name(stack),
-    };
-    ObjectKey { kind, namespace: kind.is_namespaced().then(|| namespace.to_owned()), name }
-}
-
-pub fn cron_job_key(namespace: &str, stack: &str) -> ObjectKey {
-    key(Kind::CronJob, namespace, stack)
-}
-
-/// Returns the keys of all objects of unattended runs, or none if the stack has no `[unattended]`.
-pub fn keys(stack: &Stack) -> impl Iterator<Item = ObjectKey> {
-    let kinds = Kind::ALL
-        .into_iter()
-        .filter(|it| it.info().phase == KindPhase::Automation && stack.unattended.is_some());
-    kinds.map(|kind| key(kind, &stack.namespace, &stack.name))
-}
-
 pub(super) fn objects(stack: &Stack, observed: &Observed) -> Vec<(ObjectKey, DesiredObject)> {
     let Some(unattended) = &stack.unattended else { return Vec::new() };
     let key = |kind: Kind| key(kind, &stack.namespace, &stack.name);
-    let object = |kind: Kind, mut manifest: Value, summary: String| {
-        manifest["apiVersion"] = json!(kind.api_version());
-        manifest["kind"] = json!(kind.as_str());
-        manifest["metadata"]["name"] = json!(key(kind).name);
-        manifest["metadata"]["labels"] = json!(labels::for_stack(stack));
-        if kind.is_namespaced() {
-            manifest["metadata"]["namespace"] = json!(stack.namespace);
-        }
+    let object = |kind: Kind, fields: Value, summary: String| {
+        let manifest = manifest_of(&key(kind), labels::for_stack(stack), fields);
         (key(kind), DesiredObject::new(manifest, summary))
     };
     let account = key(Kind::ServiceAccount).name;
@@ -84,7 +60,7 @@ pub(super) fn objects(stack: &Stack, observed: &Observed) -> Vec<(ObjectKey, Des
             format!(
                 "runs every {}; allows {}",
                 seconds(unattended.every_seconds),
-                approval::allowed(unattended)
+                allowed(unattended)
             ),
         ),
     ];
@@ -109,18 +85,16 @@ fn cron_job(
 ) -> Value {
     let text = stack.to_stored();
     // Compression may give different bytes on different CPUs, which must not look like a change.
-    let unchanged = live.filter(|it| stored_text(it).is_ok_and(|stored| stored == *text));
-    let packed = unchanged.and_then(|it| it.annotation(ANNOTATION_STORED_STACK));
+    let unchanged =
+        live.filter(|cron_job| stored_text(cron_job).is_ok_and(|stored| stored == *text));
+    let packed = unchanged.and_then(|cron_job| cron_job.annotation(ANNOTATION_STORED_STACK));
     let mut container = json!({
         "name": "tsinfra",
-        "image": images::resolve(stack, &unattended.image),
+        "image": registry::resolve(stack, &unattended.image),
         "args": ["unattended", "--name", stack.name, "--namespace", stack.namespace],
-        "resources": { "requests": { "cpu": "50m", "memory": "64Mi" }, "limits": { "cpu": "1", "memory": "1Gi" } },
-        "terminationMessagePolicy": "FallbackToLogsOnError",
-        "securityContext": {
-            "allowPrivilegeEscalation": false,
-            "readOnlyRootFilesystem": true,
-            "capabilities": { "drop": ["ALL"] },
+        "resources": {
+            "requests": { "cpu": "50m", "memory": "64Mi" },
+            "limits": { "cpu": "1", "memory": "1Gi" },
         },
     });
     if let Some(secret) = &unattended.notify_secret {
@@ -128,24 +102,20 @@ fn cron_job(
         let source = json!({ "secretKeyRef": { "name": secret, "key": "url", "optional": true } });
         container["env"] = json!([{ "name": WEBHOOK_VARIABLE, "valueFrom": source }]);
     }
-    let mut pod = json!({
-        "serviceAccountName": account,
-        "restartPolicy": "Never",
-        "enableServiceLinks": false,
-        "securityContext": { "runAsNonRoot": true, "seccompProfile": { "type": "RuntimeDefault" } },
-        "containers": [container],
-    });
-    if !unattended.pull_secrets.is_empty() {
-        pod["imagePullSecrets"] =
-            unattended.pull_secrets.iter().map(|name| json!({ "name": name })).collect();
-    }
-    // A sidecar would keep the Job from ending.
-    let metadata = json!({
-        "labels": { LABEL_UNATTENDED: stack.name, "sidecar.istio.io/inject": "false" },
-        "annotations": { "linkerd.io/inject": "disabled" },
-    });
+    let security = json!({ "runAsNonRoot": true, "seccompProfile": { "type": "RuntimeDefault" } });
+    let job = JobBuilder {
+        labels: [(LABEL_UNATTENDED.to_owned(), stack.name.clone())].into(),
+        retries: 0,
+        deadline_seconds: DEADLINE_SECONDS,
+        ttl_seconds: None,
+        suspend: None,
+        pull_secrets: unattended.pull_secrets.iter().map(String::as_str).collect(),
+        capabilities: None,
+        pod: json!({ "serviceAccountName": account, "securityContext": security }),
+        container,
+    };
     let packed = packed.map_or_else(|| compression::compress(&text), str::to_owned);
-    let mut annotations = approval::annotations(stack, unattended);
+    let mut annotations = approval_annotations(stack, unattended);
     annotations.extend([
         (ANNOTATION_STORED_STACK, packed),
         (ANNOTATION_STACK_DIGEST, digest(&text)),
@@ -160,13 +130,37 @@ fn cron_job(
             "concurrencyPolicy": "Forbid",
             "successfulJobsHistoryLimit": 1,
             "failedJobsHistoryLimit": 1,
-            "jobTemplate": { "spec": {
-                "backoffLimit": 0,
-                "activeDeadlineSeconds": DEADLINE_SECONDS,
-                "template": { "metadata": metadata, "spec": pod },
-            } },
+            "jobTemplate": job.template(),
         },
     })
+}
+
+/// Returns what a person approves with `[unattended]`, as annotations of the CronJob. The stored
+/// stack is compressed, so a plan would otherwise hide a change of these settings.
+fn approval_annotations(stack: &Stack, settings: &Unattended) -> BTreeMap<&'static str, String> {
+    let may_replace = settings.allow.contains(&Repair::ReplaceMember);
+    let values = [
+        (ANNOTATION_ALLOW, Some(allowed(settings))),
+        (ANNOTATION_WINDOW, settings.window.as_ref().map(ToString::to_string)),
+        (ANNOTATION_REPLACE_AFTER, may_replace.then(|| seconds(settings.replace_after_seconds))),
+        (ANNOTATION_SCHEDULES, schedules(stack, &settings.timezone)),
+    ];
+    values.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+}
+
+fn allowed(settings: &Unattended) -> String {
+    let kinds: Vec<&str> = settings.allow.iter().copied().map(Repair::as_str).collect();
+    if kinds.is_empty() { "only reports".to_owned() } else { kinds.join(", ") }
+}
+
+fn schedules(stack: &Stack, timezone: &str) -> Option<String> {
+    let mut entries = Vec::new();
+    for backup in stack.backups.values() {
+        for (work, times) in [(Repair::Backup, &backup.schedule), (Repair::Drill, &backup.drill)] {
+            entries.extend(times.iter().map(|times| format!("{work} {}: {times}", backup.name)));
+        }
+    }
+    (!entries.is_empty()).then(|| format!("{} ({timezone})", entries.join("; ")))
 }
 
 fn digest(text: &str) -> String {
@@ -192,7 +186,7 @@ pub fn stored_stack(cron_job: &LiveObject) -> Result<Stack, String> {
     let is_intact =
         |text: &String| cron_job.annotation(ANNOTATION_STACK_DIGEST) == Some(&digest(text));
     let text = stored_text(cron_job)
-        .and_then(|it| Some(it).filter(is_intact).ok_or("it was edited".to_owned()));
+        .and_then(|text| Some(text).filter(is_intact).ok_or("it was edited".to_owned()));
     let stack = text.and_then(|text| Stack::from_stored(&text));
     stack.map_err(|why| {
         format!("the stack in the CronJob is unreadable: {why}. Apply the stack again")

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use db_engine::backup::{DatabaseDefinition, Definition, Definitions, RestoreStage};
 use db_engine::cluster::version_numbers;
 use sha2::{Digest as _, Sha256};
+use tsinfra_model::backup::catalog::Catalog;
 use tsinfra_model::backup::manifest::BackupManifest;
 use tsinfra_model::backup::request::{DataOperation, MemberHandle};
 use tsinfra_model::backup::task::RestoreTarget;
@@ -15,47 +16,58 @@ use tsinfra_model::k8s::fields::hex;
 use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
 use tsinfra_model::wording::summarize_names;
 
-use super::session::{RestoreProgress, TaskRun, failed, out_of_order};
-use super::{databases, jobs, repository};
+use super::task_run::{TaskRun, failed, out_of_order};
+use super::{databases, repository};
 use crate::apply::outcome::StepOutcome;
 
 /// The number of statements between two checks of the lock.
 const DEFINITIONS_PER_REQUEST: usize = 200;
 
+/// A restore whose backup is selected.
+pub(super) struct RestoreProgress {
+    pub(super) manifest: BackupManifest,
+    pub(super) part: Option<DatabaseRestore>,
+    pub(super) target: RestoreTarget,
+    /// The start of the names of this restore's marks.
+    pub(super) mark: String,
+    pub(super) not_restored: Vec<String>,
+}
+
 async fn marks(run: TaskRun<'_>) -> Result<BTreeSet<String>, StepOutcome> {
-    Ok(repository::command(run, "reading the progress", WorkerCommand::Marks)
-        .await?
-        .lines()
-        .map(str::to_owned)
-        .collect())
+    let output = repository::command(run, "reading the progress", WorkerCommand::Marks).await?;
+    Ok(output.lines().map(str::to_owned).collect())
+}
+
+/// Replaces all marks with `mark`, so that no unit of the backup counts as loaded.
+pub(super) async fn reset_marks(run: TaskRun<'_>, mark: &str) -> Result<(), StepOutcome> {
+    for command in [WorkerCommand::Unmark, WorkerCommand::Mark(mark.to_owned())] {
+        repository::command(run, "recording the progress", command).await?;
+    }
+    Ok(())
 }
 
 pub(super) async fn select(
     run: TaskRun<'_>,
+    catalog: &Catalog,
     source: &RestoreSource,
     part: Option<&DatabaseRestore>,
     target: RestoreTarget,
-) -> Result<(), StepOutcome> {
+) -> Result<RestoreProgress, StepOutcome> {
     let request = format!("{} {:?} {part:?}", source.repository.title(), source.made_by);
     let prefix = format!("{}.", &hex(&Sha256::digest(request))[..8]);
     let marks = if target == RestoreTarget::Resumed { marks(run).await? } else { BTreeSet::new() };
     let started =
-        marks.iter().find_map(|it| it.strip_prefix(&prefix).filter(|id| !id.contains('.')));
-    let catalog = repository::catalog(run)?;
-    let backup = catalog
-        .select(&RestoreSource {
-            id: source.id.clone().or(started.map(str::to_owned)),
-            ..source.clone()
-        })
-        .map_err(failed)?;
-    if let Some(started) = started.filter(|it| *it != backup.id) {
+        marks.iter().find_map(|mark| mark.strip_prefix(&prefix).filter(|id| !id.contains('.')));
+    let id = source.id.clone().or(started.map(str::to_owned));
+    let backup = catalog.select(&RestoreSource { id, ..source.clone() }).map_err(failed)?;
+    if let Some(started) = started.filter(|id| *id != backup.id) {
         return Err(failed(format!(
             "an interrupted restore has loaded a part of backup {started}. Restore that backup, or delete what was loaded first"
         )));
     }
     let snapshot = catalog.manifest(&backup.id).ok_or_else(out_of_order)?.to_owned();
     let read = WorkerCommand::Read { snapshot };
-    let text = repository::read(run, ("reading the manifest", &backup), read).await?;
+    let text = repository::read(run, "reading the manifest", &backup, read).await?;
     let manifest = BackupManifest::decode(&text).map_err(failed)?;
     // Without a mark, a database of this name is not the work of an interrupted restore. A new cluster has no other databases.
     let target = if target == RestoreTarget::Resumed && started.is_none() && part.is_some() {
@@ -65,20 +77,13 @@ pub(super) async fn select(
     };
     let mark = format!("{prefix}{}", backup.id);
     let manifest = BackupManifest { backup, ..manifest };
-    let restore = RestoreProgress {
-        manifest,
-        part: part.cloned(),
-        target,
-        mark: mark.clone(),
-        not_restored: Vec::new(),
-    };
+    let restore =
+        RestoreProgress { manifest, part: part.cloned(), target, mark, not_restored: Vec::new() };
     check(run, &restore).await?;
     if started.is_none() {
-        repository::command(run, "recording the progress", WorkerCommand::Unmark).await?;
-        repository::command(run, "recording the progress", WorkerCommand::Mark(mark)).await?;
+        reset_marks(run, &restore.mark).await?;
     }
-    run.session.restore.replace(Some(restore));
-    Ok(())
+    Ok(restore)
 }
 
 async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOutcome> {
@@ -91,7 +96,7 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
             engine.title()
         )));
     }
-    let (topology, _) = run.watch("checking the members", databases::observe(run)).await?;
+    let (topology, _) = databases::observe(run).await?;
     let series = |version: &str| Vec::from_iter(version_numbers(version).into_iter().take(2));
     if !topology.version.is_empty() && series(&topology.version) < series(&manifest.version) {
         return Err(failed(format!(
@@ -102,7 +107,7 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
     let Some(part) = part else { return Ok(()) };
     if manifest.definitions.database(&part.database).is_none() {
         let names: Vec<&str> =
-            manifest.definitions.databases.iter().map(|it| it.name.as_str()).collect();
+            manifest.definitions.databases.iter().map(|database| database.name.as_str()).collect();
         let known =
             if names.is_empty() { "no databases".to_owned() } else { summarize_names(&names) };
         return Err(failed(format!(
@@ -110,7 +115,7 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
             part.database
         )));
     }
-    let live = run.watch("reading the definitions", databases::definitions(run)).await?;
+    let live = databases::watch_definitions(run).await?;
     if *target == RestoreTarget::New && live.database(&part.target).is_some() {
         Err(failed(format!(
             "database `{}` exists. Use --as to restore the backup under a different name",
@@ -124,35 +129,39 @@ async fn check(run: TaskRun<'_>, restore: &RestoreProgress) -> Result<(), StepOu
 impl RestoreProgress {
     /// Returns the databases to restore: each one's name in the backup, and its definition under the target's name.
     pub(super) fn databases(&self) -> Vec<(&str, DatabaseDefinition)> {
-        let all = self.manifest.definitions.databases.iter();
-        let selected =
-            all.filter(|it| self.part.as_ref().is_none_or(|part| part.database == it.name));
-        let name = |it: &DatabaseDefinition| {
-            self.part.as_ref().map_or(&it.name, |part| &part.target).clone()
-        };
-        selected
-            .map(|it| (it.name.as_str(), DatabaseDefinition { name: name(it), ..it.clone() }))
-            .collect()
+        let restored = self.manifest.definitions.databases.iter().filter_map(|source| {
+            let name = match &self.part {
+                Some(part) if part.database != source.name => return None,
+                Some(part) => part.target.clone(),
+                None => source.name.clone(),
+            };
+            Some((source.name.as_str(), DatabaseDefinition { name, ..source.clone() }))
+        });
+        restored.collect()
     }
 }
 
 /// Returns the member that runs the statements and imports.
 pub(super) async fn loader(run: TaskRun<'_>) -> Result<MemberHandle, StepOutcome> {
-    let (topology, _) = run.watch("checking the members", databases::observe(run)).await?;
-    databases::member(&jobs::first(run)?, &topology)
+    let (topology, _) = databases::observe(run).await?;
+    databases::member(run.first_worker()?, &topology)
 }
 
-pub(super) async fn run(run: TaskRun<'_>) -> Result<(), StepOutcome> {
-    let mut restore = run.session.restore.take().ok_or_else(out_of_order)?;
+pub(super) async fn run(
+    run: TaskRun<'_>,
+    mut restore: RestoreProgress,
+) -> Result<RestoreProgress, StepOutcome> {
     let (member, marks) = (loader(run).await?, marks(run).await?);
-    let existing = run.watch("reading the definitions", databases::definitions(run)).await?;
+    let existing = databases::watch_definitions(run).await?;
     let live = define(run, &member, &mut restore, RestoreStage::First, existing.clone()).await?;
     let live = define(run, &member, &mut restore, RestoreStage::BeforeRows, live).await?;
     let selected = restore.databases();
-    let ticks = |it: &DatabaseDefinition| live.database(&it.name).map(|it| it.ticks_per_second);
-    if let Some((name, _)) =
-        selected.iter().find(|(_, it)| ticks(it).is_some_and(|found| found != it.ticks_per_second))
-    {
+    let ticks = |database: &DatabaseDefinition| {
+        live.database(&database.name).map(|found| found.ticks_per_second)
+    };
+    if let Some((name, _)) = selected.iter().find(|(_, database)| {
+        ticks(database).is_some_and(|found| found != database.ticks_per_second)
+    }) {
         return Err(failed(format!(
             "`{name}` has a different timestamp precision in the backup. Restore it with the precision of its source"
         )));
@@ -163,7 +172,7 @@ pub(super) async fn run(run: TaskRun<'_>) -> Result<(), StepOutcome> {
         .values()
         .flat_map(|files| files.units.iter().map(move |unit| (files, unit)));
     let units = units.filter_map(|(files, unit)| {
-        Some((files, unit, &selected.iter().find(|it| it.0 == unit.database)?.1))
+        Some((files, unit, &selected.iter().find(|(source, _)| *source == unit.database)?.1))
     });
     let units: Vec<_> = units.collect();
     for (at, (files, unit, target)) in units.iter().enumerate() {
@@ -176,32 +185,22 @@ pub(super) async fn run(run: TaskRun<'_>) -> Result<(), StepOutcome> {
             snapshot: files.snapshot.clone(),
             directory: unit.directory.clone(),
         };
-        repository::read(run, (&format!("downloading {what}"), &restore.manifest.backup), download)
-            .await?;
-        databases::operate(
-            run,
-            &format!("loading {what}"),
-            &member,
-            DataOperation::Import(unit, target),
-        )
-        .await?;
+        let backup = &restore.manifest.backup;
+        repository::read(run, &format!("downloading {what}"), backup, download).await?;
+        let import = DataOperation::Import(unit, target);
+        databases::operate(run, &format!("loading {what}"), &member, import).await?;
         repository::command(run, "recording the progress", WorkerCommand::Mark(mark)).await?;
     }
-    let live = run.watch("reading the definitions", databases::definitions(run)).await?;
+    let live = databases::watch_definitions(run).await?;
     for (_, wanted) in selected.iter().filter(|_| restore.target != RestoreTarget::Existing) {
         if let Some(found) = live.database(&wanted.name) {
-            databases::operate(
-                run,
-                "dropping deleted tables and columns",
-                &member,
-                DataOperation::DropExtras { wanted, found },
-            )
-            .await?;
+            let operation = DataOperation::DropExtras { wanted, found };
+            databases::operate(run, "dropping deleted tables and columns", &member, operation)
+                .await?;
         }
     }
     define(run, &member, &mut restore, RestoreStage::AfterRows, live).await?;
-    run.session.restore.replace(Some(restore));
-    Ok(())
+    Ok(restore)
 }
 
 /// Creates the definitions of one stage that `live` lacks, and checks that they exist. Returns the definitions afterwards.
@@ -217,15 +216,17 @@ pub(super) async fn define(
         return Ok(live);
     }
     let selected: Vec<DatabaseDefinition> =
-        restore.databases().into_iter().map(|it| it.1).collect();
+        restore.databases().into_iter().map(|(_, database)| database).collect();
     let global = &restore.manifest.definitions.global;
     let global = if stage == RestoreStage::First || restore.part.is_none() {
         missing(global, &live.global, stage)
     } else {
         Vec::new()
     };
-    let own: Vec<_> =
-        selected.iter().map(|it| (it.name.as_str(), missing_in(it, &live, stage))).collect();
+    let own: Vec<_> = selected
+        .iter()
+        .map(|database| (database.name.as_str(), missing_in(database, &live, stage)))
+        .collect();
     if global.is_empty() && own.iter().all(|(_, all)| all.is_empty()) {
         return Ok(live);
     }
@@ -254,7 +255,7 @@ pub(super) async fn define(
             result => accepted.push(result.map(|()| definition.clone())?),
         }
     }
-    let live = run.watch("reading the definitions", databases::definitions(run)).await?;
+    let live = databases::watch_definitions(run).await?;
     for wanted in selected.iter().filter(|_| restore.target != RestoreTarget::Existing) {
         if let Some(definition) = missing_in(wanted, &live, stage).first() {
             return Err(failed(format!(
@@ -276,7 +277,10 @@ fn missing<'a>(
     found: &[Definition],
     stage: RestoreStage,
 ) -> Vec<&'a Definition> {
-    Definition::missing(wanted, found).into_iter().filter(|it| it.stage == stage).collect()
+    Definition::missing(wanted, found)
+        .into_iter()
+        .filter(|definition| definition.stage == stage)
+        .collect()
 }
 
 fn missing_in<'a>(
@@ -286,7 +290,7 @@ fn missing_in<'a>(
 ) -> Vec<&'a Definition> {
     missing(
         &wanted.definitions,
-        live.database(&wanted.name).map_or(&[], |it| &it.definitions),
+        live.database(&wanted.name).map_or(&[], |found| &found.definitions),
         stage,
     )
 }

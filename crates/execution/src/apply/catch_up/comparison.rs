@@ -18,10 +18,10 @@ use tsinfra_model::plan::step::{GroupSelector, Step};
 use tsinfra_model::wording::count;
 
 use crate::apply::event::StepEventKind;
-use crate::apply::lock_guard::long_request::LongRequest;
-use crate::apply::lock_guard::{POLL_INTERVAL, sleep_renewing_lease};
+use crate::apply::lock_guard::POLL_INTERVAL;
 use crate::apply::outcome::StepOutcome;
 use crate::apply::step_context::StepContext;
+use crate::apply::wait_loop;
 
 /// How often a round may fail before the step continues with a warning. A role of an earlier release lacks `pods/exec`, and a
 /// later database release may have a different file format. Neither may make a scale-in impossible.
@@ -93,7 +93,6 @@ impl Comparisons {
         &mut self,
         context: &StepContext<'_>,
         UncomparedGroups { cluster, groups }: UncomparedGroups,
-        report: &impl Fn(StepEventKind),
     ) -> Result<(), StepOutcome> {
         let database = context.plan.database(&cluster);
         let Some((database, engine)) =
@@ -105,35 +104,31 @@ impl Comparisons {
         for (id, group) in groups {
             let activity = format!("comparing the replicas of region {id}");
             if !self.running.contains_key(&id) {
-                report(StepEventKind::waiting(activity.clone()));
+                context.report(StepEventKind::waiting(activity.clone()));
             }
             let comparison = self.running.entry(id).or_default();
             let reader = RoundReader { context, database, engine };
-            let request = LongRequest { context, activity, timeout: ROUND_TIMEOUT };
-            let round = request.wait(reader.read(id, &group), report).await?;
+            let round =
+                wait_loop::watch(context, &activity, ROUND_TIMEOUT, reader.read(id, &group))
+                    .await?;
             match round.map(|round| comparison.add(round)) {
                 Ok(ComparisonVerdict::NeedsRound) => {}
-                Ok(ComparisonVerdict::NoGap) => drop(self.finished.insert(id)),
+                Ok(ComparisonVerdict::NoGap) => {
+                    self.finished.insert(id);
+                }
                 Ok(ComparisonVerdict::Gap(gap)) => return Err(gap_outcome(cluster, id, &gap)),
                 Err(why) => {
                     let failures = self.failures.entry(id).or_default();
                     *failures += 1;
                     if *failures < FAILURES_MAX {
-                        let lock_guard = context.guards.map(|(lock_guard, _)| lock_guard);
-                        sleep_renewing_lease(
-                            context.world,
-                            lock_guard,
-                            context.stop,
-                            POLL_INTERVAL,
-                        )
-                        .await?;
+                        context.sleep(POLL_INTERVAL).await?;
                         continue;
                     }
                     self.finished.insert(id);
                     let why = format!(
                         "the replicas of region {id} were not compared, so an incomplete replica may be copied: {why}"
                     );
-                    report(StepEventKind::Warning { why });
+                    context.report(StepEventKind::Warning { why });
                 }
             }
         }
@@ -157,8 +152,21 @@ struct RoundReader<'a> {
     engine: &'a dyn Replication,
 }
 
+/// The reason that a round has no result.
+#[derive(Debug, thiserror::Error)]
+enum RoundError {
+    #[error("{0}")]
+    Request(String),
+    #[error("unexpected response: {0:?}")]
+    UnexpectedResponse(Box<DataResponse>),
+    #[error("{0}")]
+    InvalidCounts(String),
+    #[error("{pod}: {source}")]
+    Replica { pod: String, source: Box<Self> },
+}
+
 impl RoundReader<'_> {
-    async fn read(&self, id: i64, group: &DataGroup) -> Result<Round, String> {
+    async fn read(&self, id: i64, group: &DataGroup) -> Result<Round, RoundError> {
         let statements = &self.engine.comparison(id, &group.database);
         let retention = self.send(DataRequest::Query(self.database, &statements.retention)).await?;
         let flush = self.send(DataRequest::Query(self.database, &statements.flush)).await?;
@@ -167,21 +175,24 @@ impl RoundReader<'_> {
             let response =
                 self.send(DataRequest::Command(self.database, pod, &statements.count)).await;
             let counts = response.and_then(|response| {
-                self.engine.read_counts(&response).map_err(|error| error.to_string())
+                let counts = self.engine.read_counts(&response);
+                counts.map_err(|error| RoundError::InvalidCounts(error.to_string()))
             });
-            Ok((address.clone(), counts.map_err(|why| format!("{pod}: {why}"))?))
+            let on_pod =
+                |error| RoundError::Replica { pod: pod.to_owned(), source: Box::new(error) };
+            Ok((address.clone(), counts.map_err(on_pod)?))
         });
         Ok(Round {
-            replicas: join_all(counts).await.into_iter().collect::<Result<_, String>>()?,
+            replicas: join_all(counts).await.into_iter().collect::<Result<_, RoundError>>()?,
             is_flushed: flush == Answer::Accepted,
             expires_rows: self.engine.expires_rows(&group.database, &retention),
         })
     }
 
-    async fn send(&self, request: DataRequest<'_>) -> Result<Answer, String> {
-        match self.context.world.access_data(&request).await? {
+    async fn send(&self, request: DataRequest<'_>) -> Result<Answer, RoundError> {
+        match self.context.world.access_data(&request).await.map_err(RoundError::Request)? {
             DataResponse::Query(response) => Ok(response),
-            other => Err(format!("unexpected response: {other:?}")),
+            other => Err(RoundError::UnexpectedResponse(Box::new(other))),
         }
     }
 }

@@ -8,20 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use db_engine::drivers::driver;
 use serde_json::{Value, json};
 use tsinfra_model::k8s::fields;
-use tsinfra_model::k8s::object::{
-    ANNOTATION_ONLINE_REVISIONS, ObjectKey, {self},
-};
+use tsinfra_model::k8s::object::{self, ANNOTATION_ONLINE_REVISIONS, ObjectKey};
 use tsinfra_model::k8s::views::{PodView, StatefulSetView};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::Cluster;
 
-use super::CONTROLLER_REVISION;
-use crate::desired::Desired;
+use crate::desired::model::PoolInput;
+
+/// The pod label that holds the revision of the template that the pod was created from.
+pub(super) const CONTROLLER_REVISION: &str = "controller-revision-hash";
 
 /// Returns the settings of a pod or a pod template whose values the database can take online.
 pub fn values<'a>(cluster: &Cluster, pod: PodView<'a>) -> BTreeMap<&'a str, &'a str> {
     let engine = driver(cluster.engine);
-    let variables = pod.main_container().into_iter().flat_map(|it| it.literal_env());
+    let variables = pod.main_container().into_iter().flat_map(|container| container.literal_env());
     variables
         .filter(|(name, value)| engine.is_online_setting(&cluster.version, name, value))
         .collect()
@@ -33,17 +33,13 @@ pub(super) struct OnlineChanges(Vec<String>);
 
 impl OnlineChanges {
     /// Finds the added and changed online settings. Finds none unless every member of the pool can receive a statement.
-    pub(super) fn find(
-        manifest: &Value,
-        observed: &Observed,
-        cluster: &Cluster,
-        set: &ObjectKey,
-    ) -> Self {
+    pub(super) fn find(manifest: &Value, input: PoolInput<'_>) -> Self {
+        let PoolInput { observed, cluster, set, .. } = input;
         // `updateRevision` is stale until the controller has observed the current generation.
         let live = observed
             .objects
             .get(set)
-            .filter(|it| it.has_observed_generation() && !it.has_rolling_update());
+            .filter(|set| set.has_observed_generation() && !set.has_rolling_update());
         let container = live.and_then(|live| live.as_set().template().main_container());
         let (Some(container), Some(topology)) = (container, observed.topology(&cluster.name))
         else {
@@ -52,11 +48,15 @@ impl OnlineChanges {
         let mut changed = values(cluster, StatefulSetView(manifest).template());
         // A variable without a literal value comes from a Secret.
         changed.retain(|name, value| {
-            container.variable(name).is_none_or(|it| it.value().is_some_and(|old| old != *value))
+            container
+                .variable(name)
+                .is_none_or(|variable| variable.value().is_some_and(|old| old != *value))
         });
         let is_running = |(key, pod): (&ObjectKey, &LiveObject)| {
             pod.is_serving()
-                && topology.on_host(&key.name).is_some_and(|(it, _)| topology.running(it).is_ok())
+                && topology
+                    .on_host(&key.name)
+                    .is_some_and(|(address, _)| topology.running(address).is_ok())
         };
         if changed.is_empty() || !observed.pods_of(set).all(is_running) {
             return Self::default();
@@ -76,7 +76,7 @@ impl OnlineChanges {
         let mut running: BTreeSet<&str> = revisions(&live.value).collect();
         if !self.0.is_empty() {
             let used = observed.pods_of(set).filter_map(|(_, pod)| pod.label(CONTROLLER_REVISION));
-            running = used.filter(|it| running.contains(it)).collect();
+            running = used.filter(|revision| running.contains(revision)).collect();
             running.extend(live.as_set().update_revision());
         }
         if running.is_empty() {
@@ -85,8 +85,8 @@ impl OnlineChanges {
         let changed = fields::changed_fields(manifest, &live.value, &live.own_fields(manifest));
         if changed
             .iter()
-            .filter_map(|it| it.strip_prefix(".spec.template"))
-            .all(|it| self.covers(it))
+            .filter_map(|path| path.strip_prefix(".spec.template"))
+            .all(|path| self.covers(path))
         {
             manifest["metadata"]["annotations"][ANNOTATION_ONLINE_REVISIONS] =
                 json!(Vec::from_iter(running).join(","));
@@ -97,16 +97,4 @@ impl OnlineChanges {
 pub(super) fn revisions(set: &Value) -> impl Iterator<Item = &str> {
     let list = object::annotation(set, ANNOTATION_ONLINE_REVISIONS).unwrap_or_default();
     list.split(',').filter(|revision| !revision.is_empty())
-}
-
-impl Desired {
-    /// True if a pod differs from its template only in online settings, so that a restart would change nothing else.
-    pub fn differs_only_online(&self, set: &ObjectKey, pod: &LiveObject) -> bool {
-        let revision = pod.label(CONTROLLER_REVISION);
-        self.objects.get(set).is_some_and(|wanted| {
-            let is_listed = |it: &str| Some(it) == revision;
-            revisions(&wanted.manifest).any(is_listed)
-                && !super::revisions(&wanted.manifest).any(is_listed)
-        })
-    }
 }

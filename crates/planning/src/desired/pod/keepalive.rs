@@ -4,14 +4,14 @@
 //! sender's wait, by default after 2 hours.
 
 use db_engine::cluster::version_numbers;
-use db_engine::drivers::driver;
 use serde_json::{Value, json};
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
+use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::{LiveObject, Observed};
-use tsinfra_model::stack::{Cluster, Pool, Stack};
+use tsinfra_model::stack::Stack;
 
-use crate::desired::pending_restart;
+use crate::desired::model::PoolInput;
+use crate::desired::{members, pending_restart};
 
 /// The first releases in which a pod may set these parameters. An older kubelet rejects the pod. See "Safe and Unsafe Sysctls"
 /// in <https://kubernetes.io/docs/tasks/administer-cluster/sysctl-cluster/>.
@@ -31,15 +31,10 @@ fn sysctls() -> Value {
 ///
 /// Only a new template, or one that a tsinfra upgrade revises, depends on the Nodes. Any other template keeps what it has, so
 /// that a change of the Nodes restarts no member.
-pub(in crate::desired) fn add(
-    manifest: &mut Value,
-    observed: &Observed,
-    cluster: &Cluster,
-    pool: &Pool,
-    set: &ObjectKey,
-) {
+pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
+    let PoolInput { observed, cluster, pool, set, .. } = input;
     let template = &mut manifest["spec"]["template"];
-    if !replicates(cluster)
+    if !members::has_replication(cluster)
         || pool.pod.patch.sets_sysctls()
         || template["spec"]["hostNetwork"] == true
     {
@@ -61,14 +56,10 @@ pub(in crate::desired) fn add(
     }
 }
 
-fn replicates(cluster: &Cluster) -> bool {
-    driver(cluster.engine).info().replication.is_some()
-}
-
 /// True if a tsinfra upgrade may add the parameters to a template of the stack. New pods need the Nodes for other checks too.
 pub fn needs_nodes(stack: &Stack, observed: &Observed) -> bool {
     observed.of_kind(Kind::Node).next().is_none()
-        && stack.clusters.values().any(replicates)
+        && stack.clusters.values().any(members::has_replication)
         && observed.of_kind(Kind::StatefulSet).any(|(_, set)| !pending_restart::is_current(set))
 }
 

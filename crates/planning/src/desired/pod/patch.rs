@@ -5,9 +5,7 @@ use serde_json::{Value, json};
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::k8s::fields::{self};
 use tsinfra_model::k8s::object::ANNOTATION_POD_PATCH;
-use tsinfra_model::k8s::pod_patch::{
-    PROBES, name_of, {self},
-};
+use tsinfra_model::k8s::pod_patch::{self, PROBES, name_of};
 use tsinfra_model::k8s::views::{PodView, containers_mut};
 use tsinfra_model::stack::Pool;
 
@@ -19,9 +17,11 @@ pub(in crate::desired) fn apply(template: &mut Value, pool: &Pool, container: &s
     let Some(spec) = pool.pod.patch.for_container(container) else { return Vec::new() };
     let mut patch = json!({ "spec": spec });
     // An adopted pool can have its own name for the database container.
-    let live_name =
-        PodView(template).main_container().and_then(|it| it.name()).unwrap_or(container);
-    for entry in containers_mut(&mut patch).filter(|it| name_of(it) == container) {
+    let live_name = PodView(template)
+        .main_container()
+        .and_then(|container| container.name())
+        .unwrap_or(container);
+    for entry in containers_mut(&mut patch).filter(|entry| name_of(entry) == container) {
         entry["name"] = json!(live_name);
     }
     let Some(spec) = pod_patch::merge(&template["spec"], &patch["spec"]) else {
@@ -53,7 +53,8 @@ fn digest(patch: &Value) -> String {
         }
     });
     // Field paths do not show the order in which init containers run.
-    let order: Vec<_> = PodView(patch).init_containers().map(|it| it.name()).collect();
+    let order: Vec<_> =
+        PodView(patch).init_containers().map(|container| container.name()).collect();
     let mut digest = fields::manifest_digest(&json!({ "order": order, "patch": public }));
     digest.truncate(DIGEST_LENGTH);
     digest

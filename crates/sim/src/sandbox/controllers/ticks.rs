@@ -61,7 +61,7 @@ pub(crate) fn is_quiescent(cluster: &SimCluster) -> bool {
 const CONTROLLERS: [(WakeCondition, Controller); CONTROLLER_COUNT] = {
     use Kind::{
         Job, Namespace, Node, PersistentVolume as Volume, PersistentVolumeClaim as Claim, Pod,
-        PodDisruptionBudget, Service, StatefulSet, StorageClass,
+        Service, StatefulSet, StorageClass,
     };
     use WakeCondition::{Always, OnChange, OnChangeOrFault};
     [
@@ -79,7 +79,7 @@ const CONTROLLERS: [(WakeCondition, Controller); CONTROLLER_COUNT] = {
         (OnChange(&[Service]), services::run),
         (OnChange(&[Volume, Claim, Pod]), databases::drop_deleted_databases),
         (OnChange(&[StatefulSet, Pod]), stateful_sets::update_status),
-        (OnChange(&[PodDisruptionBudget, Pod]), budgets::run),
+        (OnChange(budgets::WATCHED), budgets::run),
     ]
 };
 
