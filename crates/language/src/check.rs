@@ -32,7 +32,7 @@ use crate::findings::ErrorLog;
 pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
     let engine = |cluster: &String| ["cluster", cluster, "engine"].map(str::to_owned);
     let names = stack.clusters.keys();
-    let unknown: Vec<&String> = names.filter(|it| findings.is_invalid_at(&engine(it))).collect();
+    let unknown: Vec<&String> = names.filter(|name| findings.is_invalid_at(&engine(name))).collect();
     if unknown.is_empty() {
         return check_all(stack, findings);
     }
@@ -43,7 +43,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
             if let Some(cluster) = stack.clusters.get_mut(*name) {
                 cluster.engine = chosen.unwrap_or(cluster.engine);
                 // The cluster was read with the defaults of all engines, so reset those that do not apply.
-                let has_count = |it| driver(cluster.engine).info().engine_count(it).is_some();
+                let has_count = |kind| driver(cluster.engine).info().engine_count(kind).is_some();
                 if !has_count(CountKind::SchemaReplicas) {
                     cluster.schema_replication = 1;
                 }

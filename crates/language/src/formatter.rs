@@ -54,7 +54,7 @@ pub fn format_toml(text: &str) -> Result<String, FormatError> {
     };
     let formatted = format(text, options);
     // Never write a result whose content differs from the original.
-    if read(&formatted).is_ok_and(|it| it == content) {
+    if read(&formatted).is_ok_and(|result| result == content) {
         Ok(formatted)
     } else {
         Err(FormatError::ContentChanged)

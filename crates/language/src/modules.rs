@@ -209,9 +209,9 @@ impl<'t> ModuleExpander<'_, 't> {
         });
         scope.clusters = Some(addresses.collect());
         outputs.iter_mut().for_each(|(_, value)| self.interpolate(value, &scope));
-        let used = scope.clusters.into_iter().flatten().filter(|(_, it)| it.is_used.get());
+        let used = scope.clusters.into_iter().flatten().filter(|(_, address)| address.is_used.get());
         self.output_hosts
-            .extend(used.map(|(name, it)| (format!("{}{name}", scope.prefix), it.host)));
+            .extend(used.map(|(name, address)| (format!("{}{name}", scope.prefix), address.host)));
     }
 
     /// Expands the module calls in one stack or module. A call that uses another call's outputs is expanded after that call.
@@ -256,7 +256,7 @@ impl<'t> ModuleExpander<'_, 't> {
         let input_size: usize = call
             .inputs
             .iter()
-            .map(|(name, it)| name.len() + tree::estimated_size(it.get_ref()))
+            .map(|(name, input)| name.len() + tree::estimated_size(input.get_ref()))
             .sum();
         let mut instances = Vec::new();
         for (key, value) in call::for_each_entries(&each, self.findings) {

@@ -71,7 +71,7 @@ impl<'a> TomlTable<'a> {
         // A parent table appears in several headers, so one header can misspell a key that is also present.
         let candidates = self.keys.iter().copied();
         let candidates = candidates.filter(|key| is_table || !self.entries.contains_key(*key));
-        let is_in_cluster = self.path.first().is_some_and(|it| it == "cluster");
+        let is_in_cluster = self.path.first().is_some_and(|root| root == "cluster");
         let advice = helm::advice(key.get_ref()).filter(|_| is_in_cluster);
         let suggestion = nearest(key.get_ref(), candidates.clone()).or_else(|| {
             aliases::key_for_alias(key.get_ref(), candidates).filter(|_| advice.is_none())

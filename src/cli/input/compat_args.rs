@@ -115,7 +115,7 @@ fn rewrite_help(mut args: Vec<OsString>) -> Vec<OsString> {
 /// Rewrites `-v8` and `-v 8` to `-v=8`. A separate `8` would be parsed as the stack file.
 fn join_verbosity(args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut joined: Vec<OsString> = Vec::new();
-    let is_level = |text: &&str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit());
+    let is_level = |text: &&str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     for arg in args {
         let text = arg.to_str().unwrap_or_default();
         let follows_flag = joined.last().is_some_and(|last| last == "-v");

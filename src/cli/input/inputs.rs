@@ -56,12 +56,12 @@ impl InputOptions {
             let name = name.strip_prefix(ENV_PREFIX)?.to_owned();
             Some(ExternalInput { name, parse_value: value, origin: from, is_global: true })
         };
-        let text = |it: std::ffi::OsString| it.into_string().ok();
-        let variables = std::env::vars_os().filter_map(|(name, it)| Some((text(name)?, text(it)?)));
+        let text = |raw: std::ffi::OsString| raw.into_string().ok();
+        let variables = std::env::vars_os().filter_map(|(name, value)| Some((text(name)?, text(value)?)));
         let mut values: Vec<ExternalInput> = variables.filter_map(variable).collect();
         values.sort_by(|one, other| one.name.cmp(&other.name));
         let digest =
-            |it: &ExternalInput| (format!("${}", it.origin), digest_of(it.parse_value.as_bytes()));
+            |input: &ExternalInput| (format!("${}", input.origin), digest_of(input.parse_value.as_bytes()));
         let mut digests: BTreeMap<String, String> = values.iter().map(digest).collect();
         for file in &self.inputs {
             let bytes = read(file)?;
@@ -81,17 +81,17 @@ impl InputOptions {
     /// sources, so they always match.
     pub(crate) fn first_mismatch(&self, plan: &Plan) -> Option<String> {
         let Plan { basis, called, .. } = plan;
-        let has_arg = |arg: &str| called.connection_args.iter().any(|it| it == arg);
+        let has_arg = |arg: &str| called.connection_args.iter().any(|given| given == arg);
         let has_file = |file: &&PathBuf| {
             let digest = read(file).map(|bytes| digest_of(&bytes));
             has_arg(&file.display().to_string())
-                || digest.is_ok_and(|digest| basis.sources.values().any(|it| *it == digest))
+                || digest.is_ok_and(|digest| basis.sources.values().any(|source| *source == digest))
         };
         let has_assignment = |(name, value): &&(String, String)| {
             [value, HIDDEN].iter().any(|value| has_arg(&format!("{name}={value}")))
         };
-        let file = self.inputs.iter().find(|it| !has_file(it));
-        let assignment = self.set.iter().find(|it| !has_assignment(it));
+        let file = self.inputs.iter().find(|file| !has_file(file));
+        let assignment = self.set.iter().find(|assignment| !has_assignment(assignment));
         let file = file.map(|file| format!("--inputs {}", file.display()));
         let mismatch = file.or(assignment.map(|(name, _)| format!("--set {name}=...")));
         mismatch.filter(|_| !basis.sources.is_empty())
@@ -103,8 +103,8 @@ impl InputOptions {
             self.inputs.iter().map(|file| ["--inputs".to_owned(), file.display().to_string()]);
         let set = self.set.iter().map(|(name, value)| {
             let unquoted = value.trim_matches(['"', '\'']);
-            let is_secret = |it: &&str| {
-                unquoted.contains(it) || unquoted.len() > SHORT_VALUE_LEN && it.contains(unquoted)
+            let is_secret = |secret: &&str| {
+                unquoted.contains(secret) || unquoted.len() > SHORT_VALUE_LEN && secret.contains(unquoted)
             };
             let value = if secrets.iter().any(is_secret) { HIDDEN } else { value };
             ["--set".to_owned(), format!("{name}={value}")]

@@ -62,7 +62,7 @@ impl TypedValueParser for VerbosityParser {
         flag: Option<&Arg>,
         value: &OsStr,
     ) -> Result<Verbosity, Error> {
-        StringValueParser::new().try_map(|it| it.parse()).parse_ref(command, flag, value)
+        StringValueParser::new().try_map(|level| level.parse()).parse_ref(command, flag, value)
     }
 
     fn parse_ref_(

@@ -17,10 +17,10 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
             let error = error.label(findings.key_span(&path("")[..2]), "invalid name");
             findings.report(error.help(names::DNS_LABEL_HELP));
         }
-        let is_allowed = |it: &&String| {
-            stack.paths.is_empty() || stack.paths.iter().any(|outer| is_within(outer, it))
+        let is_allowed = |directory: &&String| {
+            stack.paths.is_empty() || stack.paths.iter().any(|outer| is_within(outer, directory))
         };
-        if backup.drill_path.as_ref().is_some_and(|it| !is_allowed(&it))
+        if backup.drill_path.as_ref().is_some_and(|directory| !is_allowed(&directory))
             && findings.is_valid(&["stack", "paths"])
         {
             let error = StackError::new("`drill_path` is outside the stack's `paths`");
@@ -29,7 +29,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
                 error.help("choose a directory inside `paths`, or add the directory to `paths`"),
             );
         }
-        if let Some(volume) = backup.drill_path.as_ref().and_then(|it| volume_around(stack, it)) {
+        if let Some(volume) = backup.drill_path.as_ref().and_then(|directory| volume_around(stack, directory)) {
             let error =
                 StackError::new(format!("`drill_path` is inside the volume {}", quoted(&volume)));
             let error =
@@ -53,14 +53,14 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
         };
         check_cluster(cluster, &path("cluster"), findings);
     }
-    for cluster in stack.clusters.values().filter(|it| it.restore.is_some()) {
+    for cluster in stack.clusters.values().filter(|cluster| cluster.restore.is_some()) {
         let path = ["cluster", &cluster.name, "restore"];
         check_cluster(cluster, &path, findings);
-        let made_by = cluster.restore.as_ref().and_then(|it| it.made_by.as_ref());
-        let source = made_by.and_then(|it| stack.clusters.get(&stack.backups.get(&it.1)?.cluster));
-        let has_engine = |it: &Cluster| findings.is_valid(&["cluster", &it.name, "engine"]);
+        let made_by = cluster.restore.as_ref().and_then(|restore| restore.made_by.as_ref());
+        let source = made_by.and_then(|origin| stack.clusters.get(&stack.backups.get(&origin.1)?.cluster));
+        let has_engine = |cluster: &Cluster| findings.is_valid(&["cluster", &cluster.name, "engine"]);
         if let Some(source) =
-            source.filter(|it| it.engine != cluster.engine && has_engine(it) && has_engine(cluster))
+            source.filter(|source| source.engine != cluster.engine && has_engine(source) && has_engine(cluster))
         {
             let (from, to) = (source.engine.title(), cluster.engine.title());
             let error = StackError::new(format!("{to} cannot restore a backup of {from}"));
@@ -75,13 +75,13 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
 /// Returns the directory of a local volume that contains `path`.
 fn volume_around(stack: &Stack, path: &str) -> Option<String> {
     let directories = |tier: &Tier| match &tier.kind {
-        TierKind::Local(volumes) => volumes.iter().map(|it| it.path.clone()).collect(),
+        TierKind::Local(volumes) => volumes.iter().map(|volume| volume.path.clone()).collect(),
         TierKind::LocalOnNodes { path, per_node, .. } => {
             (0..*per_node).map(|index| path.replace("{index}", &index.to_string())).collect()
         }
         TierKind::Csi { .. } | TierKind::CsiClass { .. } => Vec::new(),
     };
-    stack.storage.values().flat_map(directories).find(|it| is_within(it, path))
+    stack.storage.values().flat_map(directories).find(|directory| is_within(directory, path))
 }
 
 fn check_cluster(cluster: &Cluster, path: &[&str], findings: &mut ErrorLog) {

@@ -24,8 +24,8 @@ fn check_protocols(cluster: &Cluster, findings: &mut ErrorLog) {
     let offered = || engine.client_protocols().iter().map(|(protocol, _)| *protocol);
     for &protocol in &cluster.expose.ports {
         let word = protocol.as_str();
-        if !offered().any(|it| it == protocol) {
-            let words: Vec<String> = offered().map(|it| format!("`{}`", it.as_str())).collect();
+        if !offered().any(|candidate| candidate == protocol) {
+            let words: Vec<String> = offered().map(|offer| format!("`{}`", offer.as_str())).collect();
             let error = StackError::new(format!("{} has no `{word}` port", cluster.engine.title()))
                 .label(span.clone(), "unsupported protocol")
                 .help(format!("choose from {}", words.join(", ")));
@@ -35,7 +35,7 @@ fn check_protocols(cluster: &Cluster, findings: &mut ErrorLog) {
             let contradicts = |pool: &Pool| {
                 let value = pool.settings.get(*name).or_else(|| cluster.settings.get(*name));
                 pool.role.serves_clients()
-                    && value.is_some_and(|it| !it.eq_ignore_ascii_case(needed))
+                    && value.is_some_and(|value| !value.eq_ignore_ascii_case(needed))
             };
             if cluster.pools.values().any(contradicts) {
                 let error = StackError::new(format!(

@@ -15,7 +15,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
             ("Service", cluster.name.clone()),
             format!("the client Service of cluster `{}`", cluster.name),
         );
-        for pool in cluster.pools.values().filter(|it| it.inherited.is_none()) {
+        for pool in cluster.pools.values().filter(|pool| pool.inherited.is_none()) {
             for kind in ["Service", "StatefulSet"] {
                 owners.insert(
                     (kind, stack.names.set_name(&cluster.name, &pool.name)),

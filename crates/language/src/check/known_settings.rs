@@ -20,7 +20,7 @@ impl KnownSettings {
         let mut candidates: BTreeMap<usize, Vec<&'static str>> = BTreeMap::new();
         for name in engine.info().known_settings.lines() {
             let length = name.len();
-            let shorter = [PREFIX_LENGTH, 1].into_iter().filter_map(|it| length.checked_sub(it));
+            let shorter = [PREFIX_LENGTH, 1].into_iter().filter_map(|omitted| length.checked_sub(omitted));
             for typed in shorter.chain([length, length + 1]) {
                 candidates.entry(typed).or_default().push(name);
             }
@@ -37,7 +37,7 @@ impl KnownSettings {
         }
         let is_prefixed = |known: &&str| {
             let prefix = known.strip_suffix(name);
-            prefix.is_some_and(|it| it.len() == PREFIX_LENGTH && it.ends_with('_'))
+            prefix.is_some_and(|prefix| prefix.len() == PREFIX_LENGTH && prefix.ends_with('_'))
         };
         same.or_else(|| candidates.clone().find(is_prefixed))
             .or_else(|| one_edit_away(name, candidates))

@@ -70,7 +70,7 @@ fn check_role(cluster: &Cluster, pool: &Pool, findings: &mut ErrorLog) {
         return;
     }
     let engine = driver(cluster.engine);
-    let supported: Vec<Role> = engine.info().roles.iter().map(|it| it.role).collect();
+    let supported: Vec<Role> = engine.info().roles.iter().map(|known| known.role).collect();
     let error = unsupported_role(cluster.engine, pool.role, &supported, findings.value_span(&path));
     if let Some(error) = error {
         findings.report_conflict(error);
@@ -109,7 +109,7 @@ pub fn unsupported_role(
     if supported.contains(&role) {
         return None;
     }
-    let list: Vec<String> = supported.iter().map(|it| format!("`{it}`")).collect();
+    let list: Vec<String> = supported.iter().map(|role| format!("`{role}`")).collect();
     let error =
         StackError::new(format!("engine {} does not support role `{role}`", engine.describe()))
             .label(span, "unsupported role")
@@ -119,7 +119,7 @@ pub fn unsupported_role(
 
 /// True if the database engine supports the `control` role: nodes that hold only metadata.
 fn has_control(engine: EngineKind) -> bool {
-    driver(engine).info().roles.iter().any(|it| it.role == Role::Control)
+    driver(engine).info().roles.iter().any(|known| known.role == Role::Control)
 }
 
 /// Checks that there is exactly one control pool, with an odd number of members.
@@ -198,7 +198,7 @@ fn bootstrap_pool<'a>(cluster: &'a Cluster, findings: &mut ErrorLog) -> Option<&
 fn two_mixed_pools_help(engine: EngineKind) -> String {
     let roles = driver(engine).info().roles;
     let others = [Role::Storage, Role::Compute].into_iter();
-    let others = others.filter(|role| roles.iter().any(|it| it.role == *role));
+    let others = others.filter(|role| roles.iter().any(|known| known.role == *role));
     let others: Vec<String> = others.map(|role| format!("`{role}`")).collect();
     let mut fixes = Vec::new();
     if !others.is_empty() {
@@ -309,7 +309,7 @@ fn max_replicas(key: &CountKey, data_members: u32) -> Option<u32> {
 /// Returns the engine's term for a data-bearing member.
 fn member_term(cluster: &Cluster) -> &'static str {
     let roles = driver(cluster.engine).info().roles;
-    roles.iter().find(|it| it.role.stores_data()).map_or("member", |it| it.title)
+    roles.iter().find(|known| known.role.stores_data()).map_or("member", |known| known.title)
 }
 
 fn format_members_store(members: u32) -> String {

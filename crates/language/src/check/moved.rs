@@ -25,7 +25,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
 /// Returns the entries that rename a resource, each with its position among all `[[moved]]` entries.
 fn entries(stack: &Stack) -> impl Iterator<Item = (usize, &ResourceMove)> {
     let is_module =
-        |index: &usize| stack.moved_modules.binary_search_by_key(index, |it| it.index).is_ok();
+        |index: &usize| stack.moved_modules.binary_search_by_key(index, |entry| entry.index).is_ok();
     let indexes = 0..stack.moved.len() + stack.moved_modules.len();
     indexes.filter(move |index| !is_module(index)).zip(&stack.moved)
 }
@@ -63,8 +63,8 @@ fn check_duplicate(
 ) -> Option<StackError> {
     let earlier = || entries(stack).take_while(|(at, _)| *at < index);
     let from =
-        earlier().find(|(_, it)| it.from == entry.from).map(|(at, _)| (at, "from", &entry.from));
-    let to = || earlier().find(|(_, it)| it.to == entry.to).map(|(at, _)| (at, "to", &entry.to));
+        earlier().find(|(_, other)| other.from == entry.from).map(|(at, _)| (at, "from", &entry.from));
+    let to = || earlier().find(|(_, other)| other.to == entry.to).map(|(at, _)| (at, "to", &entry.to));
     let (other, key, address) = from.or_else(to)?;
     let message = format!("two `[[moved]]` entries have `{key} = \"{address}\"`");
     let error = StackError::new(message)

@@ -31,8 +31,8 @@ fn problem(
         return Some(("to", message, "same address", "remove this `[[moved]]` entry"));
     }
     let repeats = [
-        ("from", &from, earlier.iter().any(|it| it.from == entry.from)),
-        ("to", &to, earlier.iter().any(|it| it.to == entry.to)),
+        ("from", &from, earlier.iter().any(|other| other.from == entry.from)),
+        ("to", &to, earlier.iter().any(|other| other.to == entry.to)),
     ];
     if let Some((key, address, _)) = repeats.into_iter().find(|(.., is_repeated)| *is_repeated) {
         let message = format!("two `[[moved]]` entries have `{key} = \"{address}\"`");
@@ -51,7 +51,7 @@ fn problem(
         let message = format!("the `[[moved]]` entries that rename `{from}` form a cycle");
         return Some(("to", message, "part of the cycle", remove));
     };
-    let has_keys = stack.modules.iter().any(|it| is_keyed_instance(it, &end));
+    let has_keys = stack.modules.iter().any(|instance| is_keyed_instance(instance, &end));
     let help =
         "declare the module. If the module has been removed, remove this `[[moved]]` entry too";
     (!has_keys && !stack.modules.contains(&end))

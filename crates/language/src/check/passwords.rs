@@ -15,9 +15,9 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
     for cluster in stack.clusters.values() {
         let Some(secret) = cluster.credentials.as_deref() else { continue };
         let span =
-            |it: &Cluster| findings.value_span(&["cluster", &it.name, "credentials", "secret"]);
+            |cluster: &Cluster| findings.value_span(&["cluster", &cluster.name, "credentials", "secret"]);
         let first = users.insert(secret, cluster);
-        let error = match first.filter(|it| it.generates_password || cluster.generates_password) {
+        let error = match first.filter(|first| first.generates_password || cluster.generates_password) {
             Some(first) => StackError::new(format!(
                 "clusters `{}` and `{}` share the generated Secret `{secret}`",
                 first.name, cluster.name

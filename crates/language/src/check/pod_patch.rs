@@ -61,8 +61,8 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
 }
 
 fn check_cluster(cluster: &Cluster, findings: &mut ErrorLog) {
-    let workloads: Vec<Workload> = cluster.pools.values().map(|it| workload(cluster, it)).collect();
-    let database_containers = workloads.iter().map(|it| it.container).collect();
+    let workloads: Vec<Workload> = cluster.pools.values().map(|pool| workload(cluster, pool)).collect();
+    let database_containers = workloads.iter().map(|workload| workload.container).collect();
     // Every pool repeats the cluster's patch.
     let mut reported = BTreeSet::new();
     for (pool, workload) in cluster.pools.values().zip(&workloads) {
@@ -77,7 +77,7 @@ fn check_cluster(cluster: &Cluster, findings: &mut ErrorLog) {
                 workload,
                 merged,
                 is_complete,
-                shared_with: (table.get(2).is_some_and(|it| it == "pod"))
+                shared_with: (table.get(2).is_some_and(|key| key == "pod"))
                     .then_some(&database_containers),
                 problems: Vec::new(),
             };

@@ -106,7 +106,7 @@ fn check_durability(cluster: &Cluster, findings: &mut ErrorLog) {
     let info = driver(cluster.engine).info();
     if let Some((engine, name)) = info.replication.zip(info.durability_setting) {
         let tables =
-            std::iter::once(&cluster.settings).chain(cluster.pools.values().map(|it| &it.settings));
+            std::iter::once(&cluster.settings).chain(cluster.pools.values().map(|pool| &pool.settings));
         let mut values = tables.filter_map(|settings| settings.get(name));
         if let Some(value) = values.find(|value| engine.durability(&|_| Some(value)) != declared) {
             let message = format!(
@@ -159,7 +159,7 @@ fn check_secrets(
         let durability = engine.info().durability_setting;
         let mut needed = fixed.chain(durability).chain(engine.info().region_limit_setting);
         let value = secret.to_string();
-        if needed.any(|it| it.eq_ignore_ascii_case(name))
+        if needed.any(|setting| setting.eq_ignore_ascii_case(name))
             || engine.check_setting_value(name, &value).is_err()
         {
             let path = [path, &[name]].concat();

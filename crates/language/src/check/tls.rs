@@ -12,7 +12,7 @@ use crate::findings::ErrorLog;
 pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
     let generated: BTreeSet<String> =
         stack.clusters.keys().map(|name| certificate_secret_name(name)).collect();
-    for cluster in stack.clusters.values().filter(|it| it.tls.is_some()) {
+    for cluster in stack.clusters.values().filter(|cluster| cluster.tls.is_some()) {
         let is_valid = |key: &str| findings.is_valid(&["cluster", &cluster.name, key]);
         if !["engine", "version", "tls"].into_iter().all(is_valid) {
             continue;

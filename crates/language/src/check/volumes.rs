@@ -303,11 +303,11 @@ fn check_volume_count(
     for size in sizes.into_iter().rev() {
         let fitting = volumes.iter().filter(|volume| volume.capacity >= size).count();
         let requesting: usize =
-            uses.iter().filter(|it| it.size() >= size).map(TierUse::nodes).sum();
+            uses.iter().filter(|tier_use| tier_use.size() >= size).map(TierUse::nodes).sum();
         if requesting <= fitting {
             continue;
         }
-        let Some(tier_use) = uses.iter().find(|it| it.size() == size) else { continue };
+        let Some(tier_use) = uses.iter().find(|tier_use| tier_use.size() == size) else { continue };
         let tier_name = quoted(tier);
         let message = format!(
             "{} {size} or more, but tier {tier_name} has {} that large",

@@ -59,7 +59,7 @@ pub fn search(entries: &[KeyEntry], text: &str) -> Vec<KeyEntry> {
         let description = entry.key.description.split(|ch: char| !ch.is_alphanumeric());
         let path = entry.path.iter().flat_map(|name| name.split('_')).filter(|_| terms.len() > 1);
         let words: Vec<String> =
-            description.chain(path).filter(|it| !it.is_empty()).map(stem).collect();
+            description.chain(path).filter(|word| !word.is_empty()).map(stem).collect();
         !terms.is_empty() && terms.iter().all(|word| words.contains(word))
     };
     if named.is_empty() {

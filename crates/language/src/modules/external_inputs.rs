@@ -35,11 +35,11 @@ pub(super) fn parse_inputs<'t>(
     let mut inputs = BTreeMap::new();
     for external in all {
         let found = find_declaration(entries, external);
-        let (name, declared) = (found.map_or(&*external.name, |it| it.0), found.map(|it| it.1));
+        let (name, declared) = (found.map_or(&*external.name, |found| found.0), found.map(|found| found.1));
         if declared.is_none() && external.is_global {
             continue;
         }
-        let kind = declared.and_then(|it| it.get_ref().get("type")?.get_ref().as_str());
+        let kind = declared.and_then(|input| input.get_ref().get("type")?.get_ref().as_str());
         let kind = kind.map(lookalikes::fold_keyword).unwrap_or_default();
         // Prefix the name, so that a value that may be a secret is redacted as it would be in a stack.
         let key = format!("{name} = ");
@@ -54,10 +54,10 @@ pub(super) fn parse_inputs<'t>(
 
 /// Sorts the inputs that the stack's `entries` declare by whether an external value sets them.
 pub(crate) fn input_names(all: &[ExternalInput], entries: &DeTable<'_>) -> InputNames {
-    let set = all.iter().filter_map(|it| Some(find_declaration(entries, it)?.0.to_owned()));
+    let set = all.iter().filter_map(|external| Some(find_declaration(entries, external)?.0.to_owned()));
     let set: BTreeSet<String> = set.collect();
-    let declared = entries.get("inputs").and_then(|it| it.get_ref().as_table());
-    let declared = declared.into_iter().flat_map(DeTable::keys).map(|it| it.get_ref().to_string());
+    let declared = entries.get("inputs").and_then(|inputs| inputs.get_ref().as_table());
+    let declared = declared.into_iter().flat_map(DeTable::keys).map(|name| name.get_ref().to_string());
     InputNames { defaulted: declared.filter(|name| !set.contains(name)).collect(), set }
 }
 
@@ -89,8 +89,8 @@ fn parse_value<'t>(raw: &'t str, kind: &str) -> DeValue<'t> {
 
 /// Parses an unquoted list such as `[north,south]`, left when a shell strips the quotes. The brackets are optional.
 fn parse_bare_list(raw: &str) -> Option<DeValue<'_>> {
-    let inner = raw.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(raw);
-    let is_plain = |word: &&str| !word.is_empty() && !word.contains(|it| "[]{}\"'= ".contains(it));
+    let inner = raw.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(raw);
+    let is_plain = |word: &&str| !word.is_empty() && !word.contains(|ch| "[]{}\"'= ".contains(ch));
     let items: Vec<&str> = inner.split([',', '\u{ff0c}']).map(str::trim).collect();
     let node = |word| Spanned::new(0..raw.len(), DeValue::String(Cow::Borrowed(word)));
     items.iter().all(is_plain).then(|| DeValue::Array(items.into_iter().map(node).collect()))

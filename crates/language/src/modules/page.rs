@@ -32,7 +32,7 @@ pub fn reference_page(dir: &str, text: &str) -> Option<String> {
         let help = get("help").and_then(|help| help.get_ref().as_str()).map(str::to_owned);
         let notes: Vec<String> = help.into_iter().chain(bounds).collect();
         let cells = [format!("`{}`", name.get_ref()), kind.to_owned(), default, notes.join("; ")];
-        page.push_str(&format!("| {} |\n", cells.map(|it| escape_cell(&it)).join(" | ")));
+        page.push_str(&format!("| {} |\n", cells.map(|cell| escape_cell(&cell)).join(" | ")));
     }
     let outputs = table.get("outputs").and_then(|outputs| outputs.get_ref().as_table());
     let outputs: Vec<String> =

@@ -72,7 +72,7 @@ fn parse_git(rest: &str) -> Result<(RemoteModule, PathBuf), String> {
     if url.is_empty() || reference.is_empty() || is_option {
         return Err(help.to_owned());
     }
-    let is_inside = Path::new(dir).components().all(|it| matches!(it, Component::Normal(_)));
+    let is_inside = Path::new(dir).components().all(|part| matches!(part, Component::Normal(_)));
     if !is_inside {
         return Err("the directory is outside the repository".to_owned());
     }

@@ -217,7 +217,7 @@ impl<'a> Value<'a> {
         meaning: impl Fn(T) -> Option<String>,
         findings: &mut ErrorLog,
     ) -> Option<T> {
-        let offered = words.iter().filter_map(|(word, it)| Some((*word, meaning(*it)?)));
+        let offered = words.iter().filter_map(|(word, choice)| Some((*word, meaning(*choice)?)));
         let offered: Vec<(&str, String)> = offered.collect();
         let list = one_of(offered.iter().map(|(word, meaning)| match meaning.as_str() {
             "" => format!("`{word}`"),
@@ -413,10 +413,10 @@ fn to_json(value: &DeValue<'_>) -> serde_json::Value {
         DeValue::Boolean(it) => (*it).into(),
         DeValue::Float(it) => it.as_str().into(),
         DeValue::Datetime(it) => it.to_string().into(),
-        DeValue::Array(items) => items.iter().map(|it| to_json(it.get_ref())).collect(),
+        DeValue::Array(items) => items.iter().map(|item| to_json(item.get_ref())).collect(),
         DeValue::Table(table) => table
             .iter()
-            .map(|(key, it)| (key.get_ref().to_string(), to_json(it.get_ref())))
+            .map(|(key, value)| (key.get_ref().to_string(), to_json(value.get_ref())))
             .collect(),
     }
 }

@@ -86,7 +86,7 @@ fn detect_foreign_syntax(line: &str, at: usize) -> Option<(usize, String, String
     let near = line.floor_char_boundary(at.saturating_sub(ESCAPE_MAX));
     if is_in_string(at)
         && let Some(place) =
-            line[near..at].rfind('\\').or(line[at..].find('\\').filter(|it| *it == 0))
+            line[near..at].rfind('\\').or(line[at..].find('\\').filter(|offset| *offset == 0))
     {
         let help = "use single quotes to keep `\\` as a literal character";
         return hint(
@@ -110,7 +110,7 @@ fn detect_foreign_syntax(line: &str, at: usize) -> Option<(usize, String, String
         return Some((line.find(',')?, "a number must not contain a comma".to_owned(), help));
     }
     let number = line.split_once('=').map(|(_, value)| leading_value(value));
-    let number = number.filter(|it| it.len() > 1 && is_digits(it));
+    let number = number.filter(|number| number.len() > 1 && is_digits(number));
     if let Some(number) = number.filter(|number| number.starts_with('0')) {
         let plain = number.trim_start_matches('0');
         let help = format!("use `{}` instead", if plain.is_empty() { "0" } else { plain });

@@ -64,7 +64,7 @@ pub(super) fn recover(text: &str, errors: &[Error]) -> Option<RecoveredText> {
             }
         }
         parsed_until =
-            errors.iter().filter(|it| stops_parser(it)).map(place).min().unwrap_or(text.len());
+            errors.iter().filter(|error| stops_parser(error)).map(place).min().unwrap_or(text.len());
         errors = DeTable::parse_recoverable(&recovered.text).1;
         if errors.is_empty() {
             return Some(recovered);
@@ -95,7 +95,7 @@ impl RecoveredText {
         let end = text[start..].find('\n').map_or(text.len(), |at| start + at);
         let line = &text[start..end];
         let enclosing_hole =
-            self.holes.values().find(|it| !it.is_value() && it.span.contains(&start));
+            self.holes.values().find(|hole| !hole.is_value() && hole.span.contains(&start));
         if let Some(hole) = enclosing_hole {
             // In the same pass, this follows from the same error. In a later pass, the hole itself broke the text.
             return (hole.pass == pass).then_some(false);
@@ -105,7 +105,7 @@ impl RecoveredText {
             return None;
         }
         let is_first = existing_pass.is_none_or(|hole_pass| hole_pass == pass);
-        let value = value(line, at - start).map(|it| start + it.start..start + it.end);
+        let value = value(line, at - start).map(|span| start + span.start..start + span.end);
         let new_hole = |place, new_hole| Hole { span: place, kind: new_hole, pass };
         let hole = match value.filter(|_| is_first) {
             _ if is_header(line) => {

@@ -73,7 +73,7 @@ impl Stack {
         is_new: impl Fn(&str) -> bool,
     ) -> NameIndex {
         let mut names = recorded.clone();
-        for cluster in self.clusters.values().filter(|it| is_new(&it.name)) {
+        for cluster in self.clusters.values().filter(|cluster| is_new(&cluster.name)) {
             if names.inherited(&cluster.name).is_some() {
                 names.retain_clusters(|name| name != cluster.name);
             }

@@ -34,7 +34,7 @@ impl Stack {
             Some(ResourceAddress::Cluster(name)) => self.clusters.contains_key(&name),
             Some(ResourceAddress::Tier(name)) => self.storage.contains_key(&name),
             Some(ResourceAddress::Pool(cluster, pool)) => {
-                self.clusters.get(&cluster).is_some_and(|it| it.pools.contains_key(&pool))
+                self.clusters.get(&cluster).is_some_and(|cluster| cluster.pools.contains_key(&pool))
             }
             None => false,
         }
@@ -53,7 +53,7 @@ impl Stack {
 
     pub fn resource_addresses(&self) -> Vec<ResourceAddress> {
         let pools = |cluster: &str| {
-            let pools = self.clusters.get(cluster).into_iter().flat_map(|it| it.pools.keys());
+            let pools = self.clusters.get(cluster).into_iter().flat_map(|cluster| cluster.pools.keys());
             pools.map(|pool| ResourceAddress::pool(cluster, pool)).collect::<Vec<ResourceAddress>>()
         };
         let clusters = self
@@ -91,7 +91,7 @@ impl Stack {
     }
 
     fn next_name(&self, from: &ResourceAddress) -> Option<String> {
-        let own = self.moved.iter().find(|it| it.from == *from).map(|it| it.to.name().to_owned());
+        let own = self.moved.iter().find(|entry| entry.from == *from).map(|entry| entry.to.name().to_owned());
         own.or_else(|| {
             let (module, name) = from.name().rsplit_once('.')?;
             Some(format!("{}.{name}", self.in_next_module(module)?))
@@ -101,27 +101,27 @@ impl Stack {
     /// Applies the most specific module move to the qualified name of a module instance. An instance that is still declared
     /// keeps its name, because `site-b` can be a module of its own instead of a key of `site`.
     fn in_next_module(&self, module: &str) -> Option<String> {
-        let moves = self.moved_modules.iter().filter_map(|it| {
-            let rest = module.strip_prefix(&it.from)?;
+        let moves = self.moved_modules.iter().filter_map(|entry| {
+            let rest = module.strip_prefix(&entry.from)?;
             let key = rest.split('.').next()?;
             let is_moved = (key.is_empty() || key.starts_with('-'))
-                && !self.modules.contains(&format!("{}{key}", it.from))
+                && !self.modules.contains(&format!("{}{key}", entry.from))
                 // The keys of a module that moves to one of its own keys do not move again.
-                && (key.is_empty() || !is_keyed_instance(&it.to, &it.from) || !module.starts_with(&it.to));
-            is_moved.then_some((it, rest))
+                && (key.is_empty() || !is_keyed_instance(&entry.to, &entry.from) || !module.starts_with(&entry.to));
+            is_moved.then_some((entry, rest))
         });
-        moves.max_by_key(|(it, _)| it.from.len()).map(|(it, rest)| format!("{}{rest}", it.to))
+        moves.max_by_key(|(entry, _)| entry.from.len()).map(|(entry, rest)| format!("{}{rest}", entry.to))
     }
 
     /// Returns the name that a `[[moved]]` entry renames a pool to. The entry may use an old or current name of the cluster.
     fn next_pool_name(&self, cluster: &str, pool: &str) -> Option<String> {
-        let moves = self.moved.iter().find(|it| match &it.from {
+        let moves = self.moved.iter().find(|entry| match &entry.from {
             ResourceAddress::Pool(from_cluster, from) if from == pool => {
                 self.final_cluster_name(from_cluster).as_deref() == Some(cluster)
             }
             _ => false,
         });
-        moves.map(|it| it.to.name().to_owned())
+        moves.map(|entry| entry.to.name().to_owned())
     }
 
     /// Follows a chain of renames to its end. Returns `None` for a cycle.
@@ -142,8 +142,8 @@ impl Stack {
     pub fn possible_names(&self, cluster: &super::Cluster) -> std::collections::BTreeSet<String> {
         let now = ResourceAddress::cluster(&cluster.name);
         let before =
-            self.moved.iter().filter(|it| self.final_address(&it.from).as_ref() == Some(&now));
-        let before = before.map(|it| super::addresses::object_name_for(it.from.name()).to_string());
+            self.moved.iter().filter(|entry| self.final_address(&entry.from).as_ref() == Some(&now));
+        let before = before.map(|entry| super::addresses::object_name_for(entry.from.name()).to_string());
         before.chain([cluster.name.clone()]).collect()
     }
 }

@@ -36,15 +36,15 @@ impl PodPatch {
     pub fn for_container(&self, container: &str) -> Option<Value> {
         let mut spec = self.spec.as_object()?.clone();
         let is_foreign =
-            |it: &&Value| name_of(it) != container && MEMBER_CONTAINERS.contains(&name_of(it));
+            |other: &&Value| name_of(other) != container && MEMBER_CONTAINERS.contains(&name_of(other));
         let is_needed = |volume: &&Value| {
-            let mounts = |it: &&Value| {
-                items(it, "volumeMounts").iter().any(|mount| name_of(mount) == name_of(volume))
+            let mounts = |user: &&Value| {
+                items(user, "volumeMounts").iter().any(|mount| name_of(mount) == name_of(volume))
             };
             let mut users = all_containers(&self.spec).filter(mounts).peekable();
-            users.peek().is_none() || users.any(|it| !is_foreign(&it))
+            users.peek().is_none() || users.any(|user| !is_foreign(&user))
         };
-        let containers = items(&self.spec, "containers").iter().filter(|it| !is_foreign(it));
+        let containers = items(&self.spec, "containers").iter().filter(|other| !is_foreign(other));
         let volumes = items(&self.spec, "volumes").iter().filter(is_needed);
         spec.insert("containers".to_owned(), containers.cloned().collect());
         spec.insert("volumes".to_owned(), volumes.cloned().collect());
@@ -69,8 +69,8 @@ impl PodPatch {
 
     /// Returns the name and value of each environment variable that has a literal value.
     pub fn literal_env(&self) -> impl Iterator<Item = (&str, &str)> {
-        let variables = all_containers(&self.spec).flat_map(|it| items(it, "env"));
-        variables.filter_map(|it| Some((name_of(it), it["value"].as_str()?)))
+        let variables = all_containers(&self.spec).flat_map(|container| items(container, "env"));
+        variables.filter_map(|variable| Some((name_of(variable), variable["value"].as_str()?)))
     }
 
     /// Returns the amount of a resource that the scheduler reserves for the patched pod, given the amount that the database
@@ -80,7 +80,7 @@ impl PodPatch {
             // A missing request defaults to the limit.
             let text = |bound: &str| container["resources"][bound][resource].as_str();
             let text = text("requests").or_else(|| text("limits"));
-            text.and_then(|it| it.parse().ok()).map_or(0, amount)
+            text.and_then(|text| text.parse().ok()).map_or(0, amount)
         };
         let (mut sidecars, mut init_peak) = (0_u64, 0);
         for container in items(&self.spec, "initContainers") {

@@ -101,7 +101,7 @@ impl MaintenanceWindow {
     /// Parses `HH:MM` into minutes after midnight. `24:00` is the end of the day.
     pub fn parse_time(text: &str) -> Result<u16, String> {
         let number = |part: &str| {
-            let is_digits = part.len() <= 2 && part.bytes().all(|it| it.is_ascii_digit());
+            let is_digits = part.len() <= 2 && part.bytes().all(|byte| byte.is_ascii_digit());
             part.parse::<u16>().ok().filter(|_| is_digits)
         };
         let parts = text.split_once(':').filter(|(_, minutes)| minutes.len() == 2);
@@ -130,7 +130,7 @@ impl MaintenanceWindow {
                 _ => openings.push(opening),
             }
         }
-        openings.retain(|it| it.end > now);
+        openings.retain(|opening| opening.end > now);
         openings
     }
 
@@ -151,7 +151,7 @@ impl MaintenanceWindow {
             Some(exact.as_second())
         };
         let end = if self.to > self.from { self.to } else { self.to + DAY_MINUTES };
-        Some(instant(self.from)?..instant(end)?).filter(|it| !it.is_empty())
+        Some(instant(self.from)?..instant(end)?).filter(|opening| !opening.is_empty())
     }
 }
 
@@ -173,7 +173,7 @@ impl FromStr for MaintenanceWindow {
             Self::parse_time(text).map_err(|why| format!("invalid time `{text}`: {why}"))
         };
         let day = |name: &str| {
-            let index = Self::DAYS.iter().position(|it| it.eq_ignore_ascii_case(name));
+            let index = Self::DAYS.iter().position(|day| day.eq_ignore_ascii_case(name));
             index.ok_or_else(|| {
                 format!(
                     "unknown day `{name}`; list days with commas, from `{}`",
@@ -202,7 +202,7 @@ impl fmt::Display for MaintenanceWindow {
             let days = self.days.iter().filter_map(|day| Self::DAYS.get(*day).copied());
             write!(f, "{} ", Vec::from_iter(days).join(","))?;
         }
-        let [from, to] = [self.from, self.to].map(|it| format!("{:02}:{:02}", it / 60, it % 60));
+        let [from, to] = [self.from, self.to].map(|minutes| format!("{:02}:{:02}", minutes / 60, minutes % 60));
         write!(f, "{} {}", [from, to].join("-"), self.timezone)
     }
 }

@@ -100,7 +100,7 @@ impl Stack {
     /// Serializes the stack for its unattended runs, with modules expanded and inputs resolved. Only the same release reads the
     /// text, so it is not a stored format.
     pub fn to_stored(&self) -> Arc<str> {
-        let original = self.unattended.as_ref().and_then(|it| it.original.clone());
+        let original = self.unattended.as_ref().and_then(|unattended| unattended.original.clone());
         original.unwrap_or_else(|| serde_json::to_string(self).unwrap_or_default().into())
     }
 

@@ -39,7 +39,7 @@ impl ModuleLockFile {
                 .split_once(':')
                 .filter(|(kind, _)| ["sha256", "sha512"].contains(kind))
                 .map_or(text, |it| it.1);
-            hex.len() >= 40 && hex.bytes().all(|it| it.is_ascii_hexdigit())
+            hex.len() >= 40 && hex.bytes().all(|byte| byte.is_ascii_hexdigit())
         };
         if let Some((name, _)) = digests.iter().find(|(_, digest)| !is_digest(digest)) {
             return Err(format!(
@@ -82,7 +82,7 @@ impl ModuleLockFile {
 fn without_password(name: &str) -> String {
     let authority = name.split_once("://").and_then(|(_, rest)| rest.split('/').next());
     let has_password =
-        authority.and_then(|it| it.rsplit_once('@')).is_some_and(|(login, _)| login.contains(':'));
+        authority.and_then(|authority| authority.rsplit_once('@')).is_some_and(|(login, _)| login.contains(':'));
     if has_password || name.starts_with("git::http") {
         strip_url_credentials(name)
     } else {

@@ -38,7 +38,7 @@ impl PatchCheck<'_> {
         let (name, own) = (name_of(container), self.workload.container);
         let name_place = format!("{place}\nname");
         let is_database = MEMBER_CONTAINERS.contains(&name) && list == "containers";
-        let init = self.workload.init_container.as_ref().map(|it| it.container);
+        let init = self.workload.init_container.as_ref().map(|init| init.container);
         if is_database && name == own {
             self.check_database_container(place, container);
         } else if is_database {
@@ -91,7 +91,7 @@ impl PatchCheck<'_> {
         );
         for (index, variable) in items(container, "env").iter().enumerate() {
             let name = name_of(variable);
-            let is_set = self.workload.env.iter().any(|(it, _)| it == name);
+            let is_set = self.workload.env.iter().any(|(managed, _)| managed == name);
             let help = why_reserved(self.cluster.engine, name);
             if let Some(help) = help.or(is_set.then_some("remove the variable. tsinfra sets it")) {
                 let message = format!("a pod patch cannot set the variable {}", quoted(name));
@@ -103,8 +103,8 @@ impl PatchCheck<'_> {
     fn check_sidecar(&mut self, place: &str, container: &Value) {
         let name = name_of(container);
         let namesakes: Vec<&Value> =
-            all_containers(self.merged).filter(|it| name_of(it) == name).collect();
-        let is_valid = |image: &str| image.bytes().all(|it| it.is_ascii_graphic());
+            all_containers(self.merged).filter(|other| name_of(other) == name).collect();
+        let is_valid = |image: &str| image.bytes().all(|byte| byte.is_ascii_graphic());
         if namesakes.len() > 1 {
             let message = format!("{} is both a container and an init container", quoted(name));
             self.report(
@@ -119,7 +119,7 @@ impl PatchCheck<'_> {
                 message,
                 "use a name such as `docker.io/library/busybox:1.37.0`",
             );
-        } else if self.is_complete && namesakes.iter().any(|it| it.get("image").is_none()) {
+        } else if self.is_complete && namesakes.iter().any(|namesake| namesake.get("image").is_none()) {
             let help = format!(
                 "add `image` to run a new container. To patch the database container of pool `{}`, use the name `{}`",
                 self.pool.name, self.workload.container
@@ -137,7 +137,7 @@ impl PatchCheck<'_> {
         for (index, port) in items(container, "ports").iter().enumerate() {
             let mut own = self.workload.ports.iter();
             if let Some(own) =
-                own.find(|it| port["containerPort"] == it.number || port["name"] == it.name)
+                own.find(|own| port["containerPort"] == own.number || port["name"] == own.name)
             {
                 self.report(
                     format!("{place}\nports\n{index}"),
@@ -150,7 +150,7 @@ impl PatchCheck<'_> {
 
     fn check_mounted_volume(&mut self, place: &str, mount: &Value) {
         let (name, place) = (name_of(mount), format!("{place}\nname"));
-        let is_declared = items(self.merged, "volumes").iter().any(|it| name_of(it) == name);
+        let is_declared = items(self.merged, "volumes").iter().any(|volume| name_of(volume) == name);
         let is_known = is_declared || self.is_scratch_volume(name) || name == CERTIFICATES;
         if self.is_claim(name) {
             if name != VolumeContent::Logs.as_str() && mount["readOnly"] != true {
@@ -169,7 +169,7 @@ impl PatchCheck<'_> {
         let place = format!("{place}\nmountPath");
         let parts =
             path.strip_prefix('/').map(|rest| rest.strip_suffix('/').unwrap_or(rest).split('/'));
-        if parts.is_none_or(|mut parts| parts.any(|it| matches!(it, "" | "." | ".."))) {
+        if parts.is_none_or(|mut parts| parts.any(|part| matches!(part, "" | "." | ".."))) {
             let help = "use an absolute path below `/`, without `.`, `..` or `//`";
             return self.report(place, format!("invalid mount path {}", quoted(path)), help);
         }
@@ -177,11 +177,11 @@ impl PatchCheck<'_> {
         let is_generated = GENERATED_FILES.iter().any(|file| path.ends_with(file));
         // Each directory, and whether mounts inside it are forbidden too.
         let persistent =
-            workload.persistent_dirs.iter().map(|it| (it.mount_path, it.sub_path != PLUG_INS));
+            workload.persistent_dirs.iter().map(|directory| (directory.mount_path, directory.sub_path != PLUG_INS));
         let scratch = workload.scratch_dirs.iter().map(|(_, directory)| (*directory, is_generated));
-        let mut all = persistent.chain(scratch).chain(workload.certificates.map(|it| (it, true)));
+        let mut all = persistent.chain(scratch).chain(workload.certificates.map(|directory| (directory, true)));
         let hidden =
-            all.find(|(it, is_closed)| is_within(path, it) || *is_closed && is_within(it, path));
+            all.find(|(directory, is_closed)| is_within(path, directory) || *is_closed && is_within(directory, path));
         if let Some((directory, _)) = hidden {
             self.report(
                 place,

@@ -79,7 +79,7 @@ fn read_spec(value: &Value<'_>, pod: &mut PodOptions, findings: &mut ErrorLog) {
 }
 
 fn toleration(value: &Json) -> Toleration {
-    let text = |key: &str| value[key].as_str().filter(|it| !it.is_empty()).map(str::to_owned);
+    let text = |key: &str| value[key].as_str().filter(|text| !text.is_empty()).map(str::to_owned);
     Toleration {
         key: text("key"),
         operator: text("operator"),
@@ -111,7 +111,7 @@ fn read_field(value: &Value<'_>, root: usize, findings: &mut ErrorLog) -> Option
         FieldShape::Bool => value.boolean(findings).map(Json::from),
         FieldShape::Integer(max) => integer(max, findings),
         FieldShape::IntegerOrText => integer(i32::MAX.into(), findings),
-        FieldShape::Quantity => value.any_quantity(findings).map(|it| json!(it.to_string())),
+        FieldShape::Quantity => value.any_quantity(findings).map(|quantity| json!(quantity.to_string())),
         FieldShape::Unsupported => {
             let message = format!("{} is set only by Kubernetes", value.name());
             value.report_invalid(message, "not allowed", "remove the key", findings);
@@ -121,7 +121,7 @@ fn read_field(value: &Value<'_>, root: usize, findings: &mut ErrorLog) -> Option
 }
 
 fn read_list(list: &Value<'_>, root: usize, findings: &mut ErrorLog) -> Option<Json> {
-    let key = LIST_KEYS.iter().find(|(name, _)| list.path().last().is_some_and(|it| it == name));
+    let key = LIST_KEYS.iter().find(|(name, _)| list.path().last().is_some_and(|last| last == name));
     let (mut items, mut seen) = (Vec::new(), BTreeSet::new());
     for value in list.list(findings) {
         let Some(item) = read_field(&value, root, findings) else { continue };
@@ -155,7 +155,7 @@ fn known_entries<'a>(
 }
 
 fn unknown_key_help(key: &str, fields: &[&'static str]) -> String {
-    let same = fields.iter().copied().find(|it| normalize_name(it) == normalize_name(key));
+    let same = fields.iter().copied().find(|field| normalize_name(field) == normalize_name(key));
     if let Some(field) = same.or_else(|| nearest(key, fields.iter().copied())) {
         return format!("did you mean `{field}`?");
     }
