@@ -8,17 +8,13 @@ mod exposure;
 pub mod known_settings;
 pub mod members;
 mod inherited;
-mod metrics;
-mod modules;
 mod moved;
-mod moved_modules;
 mod names;
 mod pod_patch;
-mod passwords;
+mod security;
 mod settings;
 mod tls;
 mod unattended;
-mod users;
 mod volumes;
 
 use db_engine::cluster::EngineKind;
@@ -32,7 +28,8 @@ use crate::findings::ErrorLog;
 pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
     let engine = |cluster: &String| ["cluster", cluster, "engine"].map(str::to_owned);
     let names = stack.clusters.keys();
-    let unknown: Vec<&String> = names.filter(|name| findings.is_invalid_at(&engine(name))).collect();
+    let unknown: Vec<&String> =
+        names.filter(|name| findings.is_invalid_at(&engine(name))).collect();
     if unknown.is_empty() {
         return check_all(stack, findings);
     }
@@ -68,14 +65,14 @@ fn check_all(stack: &Stack, findings: &mut ErrorLog) {
     members::check(stack, findings);
     settings::check(stack, findings);
     tls::check(stack, findings);
-    users::check(stack, findings);
+    security::check_users(stack, findings);
     pod_patch::check(stack, findings);
     exposure::check(stack, findings);
-    metrics::check(stack, findings);
-    passwords::check(stack, findings);
+    settings::check_metrics(stack, findings);
+    security::check_passwords(stack, findings);
     backups::check(stack, findings);
     unattended::check(stack, findings);
-    modules::check(stack, findings);
+    members::check_module_total(stack, findings);
     moved::check(stack, findings);
-    moved_modules::check(stack, findings);
+    moved::check_modules(stack, findings);
 }

@@ -1,6 +1,5 @@
 //! Reports all errors of a stack at once, each with its location, message and fix.
 
-mod code;
 mod excerpt;
 mod lines;
 mod quoted;
@@ -11,8 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
-pub use code::ErrorCode;
-pub use error::{Label, StackError};
+pub use error::{ErrorCode, Label, StackError};
 use excerpt::Excerpt;
 pub(super) use lines::Lines;
 use miette::{Diagnostic, GraphicalReportHandler, GraphicalTheme, LabeledSpan, SourceCode};

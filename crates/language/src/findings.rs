@@ -101,7 +101,8 @@ impl ErrorLog {
         };
         let others: Vec<BTreeSet<_>> =
             others.iter().map(|list| list.iter().map(dedup_key).collect()).collect();
-        let is_common = |error: &StackError| others.iter().all(|list| list.contains(&dedup_key(error)));
+        let is_common =
+            |error: &StackError| others.iter().all(|list| list.contains(&dedup_key(error)));
         self.errors.extend(errors.into_iter().filter(is_common));
     }
 

@@ -31,7 +31,7 @@ pub fn format_toml(text: &str) -> Result<String, FormatError> {
     let line = |at: usize| line_and_column(text, text.floor_char_boundary(at)).0;
     let content = read(text).map_err(|error| {
         let decoded = encoding::decode(text.as_bytes()).unwrap_or(text.into());
-        match read(&lookalikes::normalize(&lookalikes::strip_fence(&decoded))) {
+        match read(&lookalikes::normalize_toml(&decoded)) {
             Ok(_) => FormatError::LookalikeChars(line(error.span().map_or(0, |span| span.start))),
             Err(_) => FormatError::InvalidToml,
         }

@@ -16,7 +16,7 @@ pub(super) mod pod;
 pub(super) mod pool;
 mod schema;
 pub(super) mod storage;
-pub(super) mod tls;
+
 mod topics;
 pub(super) mod unattended;
 

@@ -11,8 +11,8 @@ mod findings;
 pub mod keys;
 pub mod formatter;
 mod reader;
-pub mod modules;
 pub mod syntax;
+pub mod modules;
 pub mod check;
 
 use std::collections::BTreeSet;
@@ -20,6 +20,7 @@ use std::collections::BTreeSet;
 use diagnostics::Sources;
 pub use diagnostics::{Label, StackError, StackErrors};
 use findings::ErrorLog;
+pub use lookalikes::normalize_toml;
 use modules::ModuleFiles;
 pub use modules::ReadContext;
 use toml::de::DeTable;
@@ -70,12 +71,6 @@ pub fn read_with(
     check::check(&stack, &mut findings);
     let errors = findings.into_errors();
     if errors.is_empty() { Ok(stack) } else { Err(StackErrors::from_sources(sources, errors)) }
-}
-
-/// Removes a Markdown fence and replaces typographic characters in a stack, module or inputs file. Preserves all byte
-/// offsets.
-pub fn normalize_toml(text: &str) -> String {
-    lookalikes::normalize(&lookalikes::strip_fence(text)).into_owned()
 }
 
 pub fn read_bytes(file_name: &str, bytes: &[u8]) -> Result<Stack, StackErrors> {

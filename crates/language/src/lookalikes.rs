@@ -12,6 +12,12 @@ use std::str::CharIndices;
 const OPENING_QUOTES: [char; 7] = ['“', '”', '„', '‘', '’', '＂', '＇'];
 const CLOSING_QUOTES: [char; 6] = ['”', '“', '’', '‘', '＂', '＇'];
 
+/// Removes a Markdown fence and replaces typographic characters in a stack, module or inputs file. Preserves all byte
+/// offsets.
+pub fn normalize_toml(text: &str) -> String {
+    normalize(&strip_fence(text)).into_owned()
+}
+
 /// Replaces look-alike characters with their TOML equivalents.
 pub(super) fn normalize(text: &str) -> Cow<'_, str> {
     if text.is_ascii() {
@@ -24,7 +30,7 @@ pub(super) fn normalize(text: &str) -> Cow<'_, str> {
 }
 
 /// Blanks out a Markdown code fence around the whole text, as copied from a chat or a README.
-pub(super) fn strip_fence(text: &str) -> Cow<'_, str> {
+fn strip_fence(text: &str) -> Cow<'_, str> {
     const FENCE: &str = "```";
     let begin = text.len() - text.trim_start_matches(is_blank).len();
     let first = begin + text[begin..].find('\n').unwrap_or(0);

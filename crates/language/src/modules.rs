@@ -24,10 +24,10 @@ use address::{ClientAddress, StackLocation};
 use call::ModuleCall;
 pub use external_inputs::ExternalInput;
 pub(super) use external_inputs::input_names;
-pub use files::ModuleFiles;
+pub use files::{FILE, ModuleFiles, ReadContext, no_fetch};
 pub use page::reference_page;
-use scope::{ExpressionScope, Inputs};
-use source::RemoteModule;
+use scope::{BYTES_MAX, ExpressionScope, Inputs};
+
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 use tree::TomlNode;
@@ -35,45 +35,15 @@ use tsinfra_model::wording::summarize_names;
 
 use crate::diagnostics::{Sources, StackError, quoted};
 use crate::findings::ErrorLog;
-use crate::names;
-use crate::syntax::parse_errors;
 
-/// The name of the file that defines a module in its directory.
-pub const FILE: &str = "module.toml";
+use crate::syntax::parse_errors;
 
 const DEPTH_MAX: usize = 16;
 
 const INSTANCES_MAX: usize = 10_000;
 
-/// The maximum size of a stack in bytes, after expanding all modules and expressions.
-const BYTES_MAX: usize = 32 * 1024 * 1024;
-
 /// The number of invalid expressions at which evaluation stops, because each "did you mean" hint searches all names.
 const ERRORS_MAX: usize = 100;
-
-/// Everything that reading a stack needs besides its own file.
-pub struct ReadContext<'a> {
-    /// The base directory for relative module paths.
-    pub dir: PathBuf,
-    pub read: &'a dyn Fn(&Path) -> Result<String, String>,
-    /// Fetches a remote module and returns its local directory, or an error message.
-    pub fetch: &'a dyn Fn(&RemoteModule) -> Result<PathBuf, String>,
-    /// The input values set outside the stack file, such as with `--set`. For duplicate names, the last value wins.
-    pub inputs: Vec<ExternalInput>,
-}
-
-pub fn no_fetch(_: &RemoteModule) -> Result<PathBuf, String> {
-    Err("fetching remote modules is not available here".to_owned())
-}
-
-impl ReadContext<'_> {
-    /// Creates a context without files, network or inputs.
-    pub fn none() -> ReadContext<'static> {
-        let read: &dyn Fn(&Path) -> Result<String, String> =
-            &|_| Err("modules require a stack that is read from a file".to_owned());
-        ReadContext { dir: PathBuf::new(), read, fetch: &no_fetch, inputs: Vec::new() }
-    }
-}
 
 /// The expanded declarations of a stack or a module.
 #[derive(Default)]
@@ -209,7 +179,8 @@ impl<'t> ModuleExpander<'_, 't> {
         });
         scope.clusters = Some(addresses.collect());
         outputs.iter_mut().for_each(|(_, value)| self.interpolate(value, &scope));
-        let used = scope.clusters.into_iter().flatten().filter(|(_, address)| address.is_used.get());
+        let used =
+            scope.clusters.into_iter().flatten().filter(|(_, address)| address.is_used.get());
         self.output_hosts
             .extend(used.map(|(name, address)| (format!("{}{name}", scope.prefix), address.host)));
     }
@@ -476,9 +447,4 @@ impl<'t> ModuleExpander<'_, 't> {
         }
         Some(())
     }
-}
-
-/// Validates a module name, which becomes part of object names.
-fn validate_name(name: &str) -> Result<(), String> {
-    names::dns_label(name)
 }

@@ -29,7 +29,9 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
                 error.help("choose a directory inside `paths`, or add the directory to `paths`"),
             );
         }
-        if let Some(volume) = backup.drill_path.as_ref().and_then(|directory| volume_around(stack, directory)) {
+        if let Some(volume) =
+            backup.drill_path.as_ref().and_then(|directory| volume_around(stack, directory))
+        {
             let error =
                 StackError::new(format!("`drill_path` is inside the volume {}", quoted(&volume)));
             let error =
@@ -57,11 +59,13 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
         let path = ["cluster", &cluster.name, "restore"];
         check_cluster(cluster, &path, findings);
         let made_by = cluster.restore.as_ref().and_then(|restore| restore.made_by.as_ref());
-        let source = made_by.and_then(|origin| stack.clusters.get(&stack.backups.get(&origin.1)?.cluster));
-        let has_engine = |cluster: &Cluster| findings.is_valid(&["cluster", &cluster.name, "engine"]);
-        if let Some(source) =
-            source.filter(|source| source.engine != cluster.engine && has_engine(source) && has_engine(cluster))
-        {
+        let source =
+            made_by.and_then(|origin| stack.clusters.get(&stack.backups.get(&origin.1)?.cluster));
+        let has_engine =
+            |cluster: &Cluster| findings.is_valid(&["cluster", &cluster.name, "engine"]);
+        if let Some(source) = source.filter(|source| {
+            source.engine != cluster.engine && has_engine(source) && has_engine(cluster)
+        }) {
             let (from, to) = (source.engine.title(), cluster.engine.title());
             let error = StackError::new(format!("{to} cannot restore a backup of {from}"));
             let error = error.label(findings.value_span(&path), "a different engine");

@@ -25,7 +25,8 @@ fn check_protocols(cluster: &Cluster, findings: &mut ErrorLog) {
     for &protocol in &cluster.expose.ports {
         let word = protocol.as_str();
         if !offered().any(|candidate| candidate == protocol) {
-            let words: Vec<String> = offered().map(|offer| format!("`{}`", offer.as_str())).collect();
+            let words: Vec<String> =
+                offered().map(|offer| format!("`{}`", offer.as_str())).collect();
             let error = StackError::new(format!("{} has no `{word}` port", cluster.engine.title()))
                 .label(span.clone(), "unsupported protocol")
                 .help(format!("choose from {}", words.join(", ")));

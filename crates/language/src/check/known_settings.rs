@@ -20,7 +20,8 @@ impl KnownSettings {
         let mut candidates: BTreeMap<usize, Vec<&'static str>> = BTreeMap::new();
         for name in engine.info().known_settings.lines() {
             let length = name.len();
-            let shorter = [PREFIX_LENGTH, 1].into_iter().filter_map(|omitted| length.checked_sub(omitted));
+            let shorter =
+                [PREFIX_LENGTH, 1].into_iter().filter_map(|omitted| length.checked_sub(omitted));
             for typed in shorter.chain([length, length + 1]) {
                 candidates.entry(typed).or_default().push(name);
             }

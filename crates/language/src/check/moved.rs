@@ -1,8 +1,8 @@
-//! Checks that each `[[moved]]` entry leads from one old name to one declared resource.
+//! Checks that each `[[moved]]` entry leads from one old name to one declared resource or module.
 
 use tsinfra_model::stack::Stack;
-use tsinfra_model::stack::addresses::ResourceAddress;
-use tsinfra_model::stack::moves::ResourceMove;
+use tsinfra_model::stack::addresses::{ResourceAddress, module_address};
+use tsinfra_model::stack::moves::{ModuleMove, ResourceMove, is_keyed_instance};
 use tsinfra_model::stack::nearest::nearest;
 
 use crate::diagnostics::StackError;
@@ -24,8 +24,9 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
 
 /// Returns the entries that rename a resource, each with its position among all `[[moved]]` entries.
 fn entries(stack: &Stack) -> impl Iterator<Item = (usize, &ResourceMove)> {
-    let is_module =
-        |index: &usize| stack.moved_modules.binary_search_by_key(index, |entry| entry.index).is_ok();
+    let is_module = |index: &usize| {
+        stack.moved_modules.binary_search_by_key(index, |entry| entry.index).is_ok()
+    };
     let indexes = 0..stack.moved.len() + stack.moved_modules.len();
     indexes.filter(move |index| !is_module(index)).zip(&stack.moved)
 }
@@ -62,9 +63,11 @@ fn check_duplicate(
     findings: &ErrorLog,
 ) -> Option<StackError> {
     let earlier = || entries(stack).take_while(|(at, _)| *at < index);
-    let from =
-        earlier().find(|(_, other)| other.from == entry.from).map(|(at, _)| (at, "from", &entry.from));
-    let to = || earlier().find(|(_, other)| other.to == entry.to).map(|(at, _)| (at, "to", &entry.to));
+    let from = earlier()
+        .find(|(_, other)| other.from == entry.from)
+        .map(|(at, _)| (at, "from", &entry.from));
+    let to =
+        || earlier().find(|(_, other)| other.to == entry.to).map(|(at, _)| (at, "to", &entry.to));
     let (other, key, address) = from.or_else(to)?;
     let message = format!("two `[[moved]]` entries have `{key} = \"{address}\"`");
     let error = StackError::new(message)
@@ -155,4 +158,58 @@ fn key_path(address: &ResourceAddress) -> Vec<&str> {
         ResourceAddress::Pool(cluster, pool) => vec!["cluster", cluster, "pool", pool],
         ResourceAddress::Tier(tier) => vec!["storage", tier],
     }
+}
+
+/// Checks that each `[[moved]]` entry for a module leads from one old name to a declared module.
+pub(super) fn check_modules(stack: &Stack, findings: &mut ErrorLog) {
+    for (position, entry) in stack.moved_modules.iter().enumerate() {
+        if let Some(error) = check_module(stack, entry, &stack.moved_modules[..position], findings)
+        {
+            findings.report_conflict(error);
+        }
+    }
+}
+
+/// Returns the first error of an entry that renames a module.
+fn check_module(
+    stack: &Stack,
+    entry: &ModuleMove,
+    earlier: &[ModuleMove],
+    findings: &ErrorLog,
+) -> Option<StackError> {
+    let error = |key: &str, message: String, label: &str, help: &str| {
+        StackError::new(message).label(entry_span(findings, entry.index, key), label).help(help)
+    };
+    let (from, to) = (module_address(&entry.from), module_address(&entry.to));
+    let remove = "remove one of the `[[moved]]` entries";
+    if entry.from == entry.to {
+        let message = format!("a `[[moved]]` entry cannot rename `{from}` to itself");
+        return Some(error("to", message, "same address", "remove this `[[moved]]` entry"));
+    }
+    let repeats = [
+        ("from", &from, earlier.iter().any(|other| other.from == entry.from)),
+        ("to", &to, earlier.iter().any(|other| other.to == entry.to)),
+    ];
+    if let Some((key, address, _)) = repeats.into_iter().find(|(.., is_repeated)| *is_repeated) {
+        let message = format!("two `[[moved]]` entries have `{key} = \"{address}\"`");
+        return Some(error(key, message, "used again here", remove));
+    }
+    if stack.modules.contains(&entry.from) {
+        let message = format!("`{from}` is renamed by a `[[moved]]` entry, but is still declared");
+        return Some(error(
+            "from",
+            message,
+            "moved from here",
+            "remove the declaration or this `[[moved]]` entry",
+        ));
+    }
+    let Some(end) = stack.final_module_name(&entry.to) else {
+        let message = format!("the `[[moved]]` entries that rename `{from}` form a cycle");
+        return Some(error("to", message, "part of the cycle", remove));
+    };
+    let has_keys = stack.modules.iter().any(|instance| is_keyed_instance(instance, &end));
+    let help =
+        "declare the module. If the module has been removed, remove this `[[moved]]` entry too";
+    (!has_keys && !stack.modules.contains(&end))
+        .then(|| error("to", format!("`{to}` is not declared"), "not declared", help))
 }

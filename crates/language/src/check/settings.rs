@@ -105,8 +105,8 @@ fn check_durability(cluster: &Cluster, findings: &mut ErrorLog) {
     let path = ["cluster", &cluster.name, "durability"];
     let info = driver(cluster.engine).info();
     if let Some((engine, name)) = info.replication.zip(info.durability_setting) {
-        let tables =
-            std::iter::once(&cluster.settings).chain(cluster.pools.values().map(|pool| &pool.settings));
+        let tables = std::iter::once(&cluster.settings)
+            .chain(cluster.pools.values().map(|pool| &pool.settings));
         let mut values = tables.filter_map(|settings| settings.get(name));
         if let Some(value) = values.find(|value| engine.durability(&|_| Some(value)) != declared) {
             let message = format!(
@@ -249,4 +249,16 @@ fn invalid_value_reason(value: &str) -> Option<&'static str> {
         return Some("contains control characters");
     }
     (value.len() > VALUE_BYTES_MAX).then_some("is longer than 4096 bytes")
+}
+
+/// Rejects `metrics` if a setting prevents Prometheus from scraping the members.
+pub(super) fn check_metrics(stack: &Stack, findings: &mut ErrorLog) {
+    for cluster in stack.clusters.values().filter(|cluster| cluster.metrics.is_some()) {
+        let Some(why) = cluster.pools.values().find_map(|pool| cluster.exporter(pool).err()) else {
+            continue;
+        };
+        let span = findings.key_span(&["cluster", &cluster.name, "metrics"]);
+        let error = StackError::new(format!("`metrics` cannot work, because {}", why.reason));
+        findings.report_conflict(error.label(span, "conflicts with a setting").help(why.help));
+    }
 }

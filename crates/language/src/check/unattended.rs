@@ -23,8 +23,11 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
             continue;
         }
         require(stack, Repair::Drill, &path("drill"), findings);
-        let pools =
-            stack.clusters.get(&backup.cluster).into_iter().flat_map(|cluster| cluster.pools.values());
+        let pools = stack
+            .clusters
+            .get(&backup.cluster)
+            .into_iter()
+            .flat_map(|cluster| cluster.pools.values());
         let is_local = pools
             .flat_map(|pool| pool.tiers())
             .any(|name| stack.storage.get(&name).is_some_and(|tier| tier.is_local()));
@@ -43,7 +46,9 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
     }
     for cluster in stack.clusters.values() {
         for pool in cluster.pools.values() {
-            for (content, storage) in pool.storage().filter(|(_, storage)| storage.max_size.is_some()) {
+            for (content, storage) in
+                pool.storage().filter(|(_, storage)| storage.max_size.is_some())
+            {
                 let mut path = vec!["cluster", &cluster.name, "pool", &pool.name, "storage"];
                 path.extend((content != VolumeContent::Data).then(|| content.as_str()));
                 path.push("max_size");

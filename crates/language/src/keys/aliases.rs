@@ -1,7 +1,6 @@
 //! The names that Kubernetes, Helm charts and other databases use for the keys of a stack.
 
-use super::lookup::normalize_name;
-use super::{KeyEntry, find_by_path};
+use super::lookup::{KeyEntry, find_by_path, normalize_name};
 
 /// Pairs the end of a stack key's path with other tools' names for that key. Aliases are lowercase and have no separators.
 pub const ALIASES: [(&str, &[&str]); 23] = [

@@ -1,6 +1,6 @@
 //! The keys of `[backup.NAME]` and of `[cluster.NAME.restore]`.
 
-use super::{Key, ValueType};
+use super::key::{Key, ValueType};
 
 pub(super) const BACKUP: Key = Key::new(
     "backup",

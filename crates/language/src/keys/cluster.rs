@@ -1,11 +1,11 @@
 //! The keys of `[cluster.NAME]` and its nested tables.
 
-pub(crate) mod network;
-
 use db_engine::cluster::{ClientProtocol, Durability, EngineKind};
 use tsinfra_model::stack::Spread;
+use tsinfra_model::stack::network::Discovery;
 
-use super::{Key, ValueType, engine, pod, pool};
+use super::key::{Key, ValueType};
+use super::{engine, pod, pool};
 
 pub(super) const CLUSTER: Key = Key::new(
     "cluster",
@@ -18,12 +18,11 @@ pub(crate) fn cluster() -> Vec<Key> {
     let engine_tables = EngineKind::ALL.map(engine::table);
     COMMON_KEYS
         .into_iter()
-        .chain([super::tls::TLS])
-        .chain([pod::TIMEZONE])
+        .chain([TLS, pod::TIMEZONE])
         .chain(engine_tables)
         .chain([engine::DATABASES])
         .chain(NESTED_TABLES)
-        .chain(network::TABLES)
+        .chain(NETWORK_TABLES)
         .chain([super::backup::RESTORE, super::inherited::CLUSTER_TABLE])
         .collect()
 }
@@ -218,4 +217,113 @@ pub(crate) const EXPOSE: [Key; 4] = [
         "Annotations to set on the Service, for example to configure a cloud load balancer.",
     )
     .example("{ \"service.beta.kubernetes.io/aws-load-balancer-scheme\" = \"internal\" }"),
+];
+
+const NETWORK_TABLES: [Key; 2] = [
+    Key::new(
+        "metrics",
+        ValueType::Table(|| METRICS.into()),
+        "Enables the database's Prometheus exporter, and lets Prometheus discover the members. `tsinfra alerts` and \
+         `tsinfra dashboard` print alerting rules and a Grafana dashboard for these metrics.",
+    )
+    .default("no discovery")
+    .example("{ discovery = \"pod-monitor\", labels = { release = \"prometheus\" } }"),
+    Key::new(
+        "network_policy",
+        ValueType::Table(|| NETWORK_POLICY.into()),
+        "Creates a NetworkPolicy that admits only the cluster's members, tsinfra's Jobs, and the listed clients and \
+         scrapers. The policy has an effect only if the network plugin enforces NetworkPolicies.",
+    )
+    .default("no NetworkPolicy")
+    .example("{ clients = [{ namespace = \"ingest\" }] }"),
+];
+
+pub(crate) const METRICS: [Key; 2] = [
+    Key::new(
+        "discovery",
+        ValueType::Keyword(|| Discovery::ALL.map(Discovery::as_str).into()),
+        "How Prometheus finds the members. `pod-monitor` creates a PodMonitor for Prometheus Operator. `annotations` \
+         sets the `prometheus.io` annotations on the pods, which Prometheus Operator ignores.",
+    )
+    .required()
+    .example("\"pod-monitor\""),
+    Key::new(
+        "labels",
+        ValueType::Pairs,
+        "Labels to set on the PodMonitor. kube-prometheus-stack selects only PodMonitors whose `release` label is the \
+         name of its Helm release.",
+    )
+    .example("{ release = \"prometheus\" }"),
+];
+
+const SOURCES: ValueType = ValueType::List(&ValueType::Table(|| SOURCE.into()));
+
+pub(crate) const NETWORK_POLICY: [Key; 2] = [
+    Key::new("clients", SOURCES, "The sources that may connect to the client ports.")
+        .default("none")
+        .example("[{ namespace = \"ingest\" }, { cidr = \"10.20.0.0/16\" }]"),
+    Key::new("scrapers", SOURCES, "The sources that may connect to the metrics ports.")
+        .default("none")
+        .example("[{ namespace = \"monitoring\" }]"),
+];
+
+pub(crate) const SOURCE: [Key; 4] = [
+    Key::new("namespace", ValueType::Text, "The namespace whose pods may connect.")
+        .default("the stack's namespace")
+        .example("\"ingest\""),
+    Key::new(
+        "namespace_labels",
+        ValueType::Pairs,
+        "The labels of the namespaces whose pods may connect. An empty table selects all namespaces.",
+    )
+    .example("{ team = \"plant\" }"),
+    Key::new(
+        "labels",
+        ValueType::Pairs,
+        "The labels of the pods that may connect. An empty table selects all pods.",
+    )
+    .default("all pods")
+    .example("{ app = \"collector\" }"),
+    Key::new(
+        "cidr",
+        ValueType::Text,
+        "The IP addresses that may connect, for clients outside Kubernetes. Cannot be combined with the other keys.",
+    )
+    .example("\"10.20.0.0/16\""),
+];
+
+const TLS: Key = Key::new(
+    "tls",
+    ValueType::Table(|| TLS_KEYS.into()),
+    "Enables TLS on IoTDB's client port and REST port. Clients without TLS can then no longer \
+     connect. KaiwuDB uses TLS without this key, and accepts `names`. TDengine does not accept \
+     this key, because the open-source taosAdapter has no TLS.",
+)
+.default("no TLS for IoTDB; generated certificates for KaiwuDB")
+.example("{ generate = true, names = [\"tsdb.plant.example\"] }");
+
+pub(crate) const TLS_KEYS: [Key; 3] = [
+    Key::new(
+        "generate",
+        ValueType::Bool,
+        "If `true`, tsinfra creates a certificate authority and issues a certificate that is \
+         valid for five years. `false` without `secret` disables TLS for IoTDB.",
+    )
+    .default("`true`, unless `secret` is set")
+    .example("true"),
+    Key::new(
+        "names",
+        ValueType::List(&ValueType::Text),
+        "Additional DNS names or IP addresses for the generated certificate, such as the name of \
+         a load balancer. A change causes a rolling restart.",
+    )
+    .example("[\"tsdb.plant.example\", \"192.0.2.7\"]"),
+    Key::new(
+        "secret",
+        ValueType::Text,
+        "The name of an existing Secret with the PEM files `tls.crt`, `tls.key` and `ca.crt`, as \
+         cert-manager writes it. After the certificate changes, `apply` performs a rolling restart.",
+    )
+    .only_for(EngineKind::Iotdb)
+    .example("\"history-tls\""),
 ];

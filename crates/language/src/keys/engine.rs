@@ -6,7 +6,8 @@ use db_engine::drivers::driver;
 use db_engine::engine::database_option::{DatabaseOption, OptionKind};
 use db_engine::engine::{CountKey, CountKind, DatabaseKeys, EngineCount};
 
-use super::{Key, ValueType, pool};
+use super::key::{Key, ValueType};
+use super::pool;
 
 /// The key that selects a dialect, for engines that have several.
 pub(crate) const DIALECT: &str = "dialect";
@@ -24,7 +25,12 @@ pub(super) fn engine_names() -> Vec<&'static str> {
 
 pub(super) fn table(engine: EngineKind) -> Key {
     let description = "Holds the options that are specific to this database engine.";
-    Key::new(engine.as_str(), ValueType::EngineTable(engine), description)
+    let keys: fn() -> Vec<Key> = match engine {
+        EngineKind::Iotdb => || keys(EngineKind::Iotdb),
+        EngineKind::Tdengine => || keys(EngineKind::Tdengine),
+        EngineKind::Kaiwudb(_) => || keys(EngineKind::Kaiwudb(KaiwudbVariant::default())),
+    };
+    Key::new(engine.as_str(), ValueType::EngineTable(keys), description)
 }
 
 pub(crate) fn keys(engine: EngineKind) -> Vec<Key> {

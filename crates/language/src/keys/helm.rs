@@ -1,6 +1,6 @@
 //! Advice for keys that Helm charts have, and that a stack sets in a different place.
 
-use super::normalize_name;
+use super::lookup::normalize_name;
 
 /// Each piece of advice, with the keys that it applies to. The keys are lowercase, without separators and without a leading `extra`.
 const ADVICE: [(&[&str], &str); 9] = [

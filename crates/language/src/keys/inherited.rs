@@ -2,7 +2,7 @@
 
 use db_engine::cluster::EngineKind;
 
-use super::{Key, ValueType};
+use super::key::{Key, ValueType};
 
 pub(super) const CLUSTER_TABLE: Key = Key::new(
     "inherited",

@@ -1,6 +1,6 @@
 //! Finds keys by a suffix of their path, or by search terms.
 
-use super::{Key, ValueType};
+use super::key::{Key, ValueType};
 
 #[derive(Clone, Debug)]
 pub struct KeyEntry {

@@ -1,6 +1,6 @@
 //! The keys of `[inputs]`, `[module.NAME]` and `[outputs]`.
 
-use super::{Key, ValueType};
+use super::key::{Key, ValueType};
 
 pub(super) const INPUTS: Key = Key::new(
     "inputs",

@@ -1,6 +1,6 @@
 //! The keys of the `pod` table: scheduling, identity, labels and annotations.
 
-use super::{Key, ValueType};
+use super::key::{Key, ValueType};
 
 /// The largest user or group ID that Kubernetes accepts.
 pub(crate) const ID_MAX: i64 = i32::MAX as i64;

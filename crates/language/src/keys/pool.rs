@@ -2,7 +2,8 @@
 
 use db_engine::cluster::{Role, ScaleOut, VolumeContent};
 
-use super::{Key, ValueType, pod};
+use super::key::{Key, ValueType};
+use super::pod;
 
 /// The most pods in a pool. The limit bounds the length of pod names and the cost of reading the cluster's live state.
 pub(crate) const NODES_MAX: u32 = 1000;

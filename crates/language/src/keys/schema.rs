@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Key, ValueType};
+use super::key::{Key, ValueType};
 
 /// The JSON Schema `$ref` for a `${...}` expression, which can replace a value in a module or in a stack with inputs.
 const EXPRESSION: &str = "#/definitions/expression";

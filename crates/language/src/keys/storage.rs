@@ -1,6 +1,6 @@
 //! The keys of `[storage.TIER]`.
 
-use super::{Key, ValueType};
+use super::key::{Key, ValueType};
 
 /// The maximum number of a tier's volumes on one node. A higher number is probably a typo.
 pub(crate) const PER_NODE_MAX: i64 = 100;

@@ -16,9 +16,9 @@ pub struct Topic {
 
 pub fn topic(term: &str) -> Option<&'static Topic> {
     let term = normalize_name(term);
-    TOPICS
-        .iter()
-        .find(|topic| topic.terms.iter().chain([&topic.title]).any(|known| normalize_name(known) == term))
+    TOPICS.iter().find(|topic| {
+        topic.terms.iter().chain([&topic.title]).any(|known| normalize_name(known) == term)
+    })
 }
 
 pub static TOPICS: [Topic; 27] = [

@@ -3,7 +3,7 @@
 use tsinfra_model::stack::schedule::MaintenanceWindow;
 use tsinfra_model::stack::unattended::Repair;
 
-use super::{Key, ValueType};
+use super::key::{Key, ValueType};
 
 pub(super) const UNATTENDED: Key = Key::new(
     "unattended",

@@ -44,10 +44,12 @@ impl ClientAddress {
         let word = |node: Option<&TomlNode<'_>>| Some(fold_keyword(node?.get_ref().as_str()?));
         let engine = word(cluster.get_ref().get("engine"));
         // `kwdb` is the only other valid name.
-        let engine = EngineKind::ALL.into_iter().find(|kind| engine.as_deref() == Some(kind.as_str()));
+        let engine =
+            EngineKind::ALL.into_iter().find(|kind| engine.as_deref() == Some(kind.as_str()));
         let offered =
             driver(engine.unwrap_or(EngineKind::Kaiwudb(Default::default()))).client_protocols();
-        let ports = cluster.get_ref().get("expose").and_then(|expose| expose.get_ref().get("ports"));
+        let ports =
+            cluster.get_ref().get("expose").and_then(|expose| expose.get_ref().get("ports"));
         let first = word(ports.and_then(|ports| ports.get_ref().as_array()?.first()));
         let selected =
             offered.iter().find(|(protocol, _)| first.as_deref() == Some(protocol.as_str()));

@@ -8,11 +8,11 @@ use toml::de::{DeTable, DeValue};
 
 use super::expression::{StringSegment, split_names, split_segments};
 use super::tree::TomlNode;
-use super::validate_name;
+
 use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
 use crate::keys::module::CALL;
-use crate::names::DNS_LABEL_HELP;
+use crate::names::{self, DNS_LABEL_HELP};
 use crate::reader::TomlTable;
 
 const SOURCE_EXAMPLE: &str =
@@ -96,7 +96,7 @@ pub(super) fn parse_calls<'t>(
     let mut calls = Vec::new();
     for (name, value) in modules {
         let span = value.key_span();
-        if let Err(reason) = validate_name(&name) {
+        if let Err(reason) = names::dns_label(&name) {
             let message = format!("invalid module name {}: {reason}", quoted(&name));
             let error = StackError::new(message).label(span, "invalid name").help(DNS_LABEL_HELP);
             findings.report_module_error(error);
@@ -183,7 +183,7 @@ pub(super) fn for_each_entries<'t>(
                 continue;
             }
         };
-        if let Err(reason) = validate_name(&name) {
+        if let Err(reason) = names::dns_label(&name) {
             let message = format!("invalid module name {}: {reason}", quoted(&name));
             report(message, key.span(), DNS_LABEL_HELP);
         } else if !names.insert(name.clone()) {

@@ -35,7 +35,8 @@ pub(super) fn parse_inputs<'t>(
     let mut inputs = BTreeMap::new();
     for external in all {
         let found = find_declaration(entries, external);
-        let (name, declared) = (found.map_or(&*external.name, |found| found.0), found.map(|found| found.1));
+        let (name, declared) =
+            (found.map_or(&*external.name, |found| found.0), found.map(|found| found.1));
         if declared.is_none() && external.is_global {
             continue;
         }
@@ -54,10 +55,12 @@ pub(super) fn parse_inputs<'t>(
 
 /// Sorts the inputs that the stack's `entries` declare by whether an external value sets them.
 pub(crate) fn input_names(all: &[ExternalInput], entries: &DeTable<'_>) -> InputNames {
-    let set = all.iter().filter_map(|external| Some(find_declaration(entries, external)?.0.to_owned()));
+    let set =
+        all.iter().filter_map(|external| Some(find_declaration(entries, external)?.0.to_owned()));
     let set: BTreeSet<String> = set.collect();
     let declared = entries.get("inputs").and_then(|inputs| inputs.get_ref().as_table());
-    let declared = declared.into_iter().flat_map(DeTable::keys).map(|name| name.get_ref().to_string());
+    let declared =
+        declared.into_iter().flat_map(DeTable::keys).map(|name| name.get_ref().to_string());
     InputNames { defaulted: declared.filter(|name| !set.contains(name)).collect(), set }
 }
 

@@ -5,12 +5,40 @@ use std::path::{Path, PathBuf};
 
 use toml::de::DeTable;
 
+use super::external_inputs::ExternalInput;
 use super::source::RemoteModule;
-use super::{FILE, ReadContext, tree};
-use crate::{lookalikes, normalize_toml};
+use super::tree;
+use crate::lookalikes::{self, normalize_toml};
 
 /// The maximum number of distinct modules in a stack.
 const FILES_MAX: usize = 1000;
+
+/// The name of the file that defines a module in its directory.
+pub const FILE: &str = "module.toml";
+
+/// Everything that reading a stack needs besides its own file.
+pub struct ReadContext<'a> {
+    /// The base directory for relative module paths.
+    pub dir: PathBuf,
+    pub read: &'a dyn Fn(&Path) -> Result<String, String>,
+    /// Fetches a remote module and returns its local directory, or an error message.
+    pub fetch: &'a dyn Fn(&RemoteModule) -> Result<PathBuf, String>,
+    /// The input values set outside the stack file, such as with `--set`. For duplicate names, the last value wins.
+    pub inputs: Vec<ExternalInput>,
+}
+
+pub fn no_fetch(_: &RemoteModule) -> Result<PathBuf, String> {
+    Err("fetching remote modules is not available here".to_owned())
+}
+
+impl ReadContext<'_> {
+    /// Creates a context without files, network or inputs.
+    pub fn none() -> ReadContext<'static> {
+        let read: &dyn Fn(&Path) -> Result<String, String> =
+            &|_| Err("modules require a stack that is read from a file".to_owned());
+        ReadContext { dir: PathBuf::new(), read, fetch: &no_fetch, inputs: Vec::new() }
+    }
+}
 
 #[derive(Clone, Debug, Default)]
 pub struct ModuleFiles {

@@ -179,7 +179,9 @@ fn numeric_value(value: &Value<'_>, kind: InputType, findings: &mut ErrorLog) ->
         InputType::Integer => {
             value.number(i64::MIN..=i64::MAX, "use a smaller number", findings).map(i128::from)
         }
-        InputType::Quantity => value.any_quantity(findings).map(|quantity| i128::from(quantity.milli())),
+        InputType::Quantity => {
+            value.any_quantity(findings).map(|quantity| i128::from(quantity.milli()))
+        }
         InputType::Duration => value.seconds(findings).map(i128::from),
         InputType::Text | InputType::Bool | InputType::List | InputType::Table => None,
     }

@@ -8,12 +8,14 @@ use toml::Spanned;
 use toml::de::DeValue;
 use tsinfra_model::stack::nearest::nearest;
 
-use super::BYTES_MAX;
 use super::address::ClientAddress;
 use super::expression::{StringSegment, split_names, split_segments};
 use super::tree::{QUALIFIED_MARKER, TomlNode};
 use crate::diagnostics::quoted;
 use crate::lookalikes;
+
+/// The maximum size of a stack in bytes, after expanding all modules and expressions.
+pub(super) const BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The names that expressions can refer to in one stack or module.
 #[derive(Clone, Debug, Default)]
@@ -163,9 +165,9 @@ impl<'t> ExpressionScope<'t> {
 fn scalar_to_string(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.trim_start_matches(QUALIFIED_MARKER).to_owned()),
-        DeValue::Integer(number) => {
-            i128::from_str_radix(number.as_str(), number.radix()).ok().map(|number| number.to_string())
-        }
+        DeValue::Integer(number) => i128::from_str_radix(number.as_str(), number.radix())
+            .ok()
+            .map(|number| number.to_string()),
         DeValue::Float(number) => Some(number.as_str().to_owned()),
         DeValue::Boolean(flag) => Some(flag.to_string()),
         DeValue::Datetime(_) | DeValue::Array(_) | DeValue::Table(_) => None,

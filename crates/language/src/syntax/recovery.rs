@@ -63,8 +63,12 @@ pub(super) fn recover(text: &str, errors: &[Error]) -> Option<RecoveredText> {
                 recovered.errors.push(error.clone());
             }
         }
-        parsed_until =
-            errors.iter().filter(|error| stops_parser(error)).map(place).min().unwrap_or(text.len());
+        parsed_until = errors
+            .iter()
+            .filter(|error| stops_parser(error))
+            .map(place)
+            .min()
+            .unwrap_or(text.len());
         errors = DeTable::parse_recoverable(&recovered.text).1;
         if errors.is_empty() {
             return Some(recovered);

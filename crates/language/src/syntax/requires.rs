@@ -28,7 +28,8 @@ pub fn satisfies(bound: &str, release: &str) -> Result<bool, String> {
     let bound = bound.trim();
     let operator_len = bound.find(|sign: char| sign.is_ascii_digit()).unwrap_or(bound.len());
     let (sign, version) = bound.split_at(operator_len);
-    let is_version = !version.is_empty() && version.split('.').all(|part| part.parse::<u64>().is_ok());
+    let is_version =
+        !version.is_empty() && version.split('.').all(|part| part.parse::<u64>().is_ok());
     if !is_version {
         return Err(format!("`{bound}` does not contain a valid version number"));
     }

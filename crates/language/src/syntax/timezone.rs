@@ -18,7 +18,9 @@ pub(super) fn read(table: &TomlTable<'_>, cluster: &mut Cluster, findings: &mut 
     let Some(zone) = read_zone(&value, findings) else { return };
     if driver(cluster.engine).info().fixed_settings.iter().any(|(name, _)| *name == KEY) {
         let tables = cluster.pools.values().map(|pool| &pool.settings).chain([&cluster.settings]);
-        if let Some(other) = tables.filter_map(|settings| settings.get(KEY)).find(|other| **other != zone) {
+        if let Some(other) =
+            tables.filter_map(|settings| settings.get(KEY)).find(|other| **other != zone)
+        {
             let message = format!(
                 "`timezone` conflicts with the setting `timezone`, which is {}",
                 quoted(other)

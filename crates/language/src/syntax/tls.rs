@@ -8,7 +8,7 @@ use tsinfra_model::stack::{Cluster, TlsSource};
 
 use super::cluster::read_secret;
 use crate::findings::ErrorLog;
-use crate::keys::tls as keys;
+use crate::keys::cluster as keys;
 use crate::names;
 use crate::reader::{TomlTable, Value};
 
@@ -22,7 +22,7 @@ pub(super) fn read(
     cluster: &Cluster,
     findings: &mut ErrorLog,
 ) -> Option<TlsSource> {
-    let table = TomlTable::from_value(&table.get("tls", findings)?, &keys::KEYS, findings)?;
+    let table = TomlTable::from_value(&table.get("tls", findings)?, &keys::TLS_KEYS, findings)?;
     let generate = table.get("generate", findings);
     let generate = generate.and_then(|value| Some((value.boolean(findings)?, value)));
     let (names, secret) = (table.get("names", findings), table.get("secret", findings));

@@ -6,7 +6,7 @@ use tsinfra_model::k8s::object::{LABEL_NAMESPACE_NAME, Labels};
 use tsinfra_model::stack::network::{AllowedSources, Discovery, Metrics, TrafficSource};
 
 use crate::findings::ErrorLog;
-use crate::keys::cluster::network as keys;
+use crate::keys::cluster as keys;
 use crate::names;
 use crate::reader::{TomlTable, Value};
 use crate::syntax::pod;

@@ -111,7 +111,9 @@ fn read_field(value: &Value<'_>, root: usize, findings: &mut ErrorLog) -> Option
         FieldShape::Bool => value.boolean(findings).map(Json::from),
         FieldShape::Integer(max) => integer(max, findings),
         FieldShape::IntegerOrText => integer(i32::MAX.into(), findings),
-        FieldShape::Quantity => value.any_quantity(findings).map(|quantity| json!(quantity.to_string())),
+        FieldShape::Quantity => {
+            value.any_quantity(findings).map(|quantity| json!(quantity.to_string()))
+        }
         FieldShape::Unsupported => {
             let message = format!("{} is set only by Kubernetes", value.name());
             value.report_invalid(message, "not allowed", "remove the key", findings);
@@ -121,7 +123,8 @@ fn read_field(value: &Value<'_>, root: usize, findings: &mut ErrorLog) -> Option
 }
 
 fn read_list(list: &Value<'_>, root: usize, findings: &mut ErrorLog) -> Option<Json> {
-    let key = LIST_KEYS.iter().find(|(name, _)| list.path().last().is_some_and(|last| last == name));
+    let key =
+        LIST_KEYS.iter().find(|(name, _)| list.path().last().is_some_and(|last| last == name));
     let (mut items, mut seen) = (Vec::new(), BTreeSet::new());
     for value in list.list(findings) {
         let Some(item) = read_field(&value, root, findings) else { continue };
