@@ -25,7 +25,7 @@ fn repo_path(path: &str) -> PathBuf {
 pub(crate) fn read(text: &str, inputs: &[(&str, &str)]) -> Result<Stack, StackErrors> {
     let input = |(name, value): &(&str, &str)| ExternalInput {
         name: (*name).to_owned(),
-        parse_value: (*value).to_owned(),
+        value: (*value).to_owned(),
         origin: format!("--set {name}"),
         is_global: false,
     };

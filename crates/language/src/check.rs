@@ -34,9 +34,9 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
         return check_all(stack, findings);
     }
     let check_as = |chosen: Option<EngineKind>| {
-        let (mut stack, mut check_as) = (stack.clone(), findings.without_errors());
+        let (mut stack, mut trial) = (stack.clone(), findings.without_errors());
         for name in &unknown {
-            check_as.mark_valid(&engine(name));
+            trial.mark_valid(&engine(name));
             if let Some(cluster) = stack.clusters.get_mut(*name) {
                 cluster.engine = chosen.unwrap_or(cluster.engine);
                 // The cluster was read with the defaults of all engines, so reset those that do not apply.
@@ -49,8 +49,8 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
                 }
             }
         }
-        check_all(&stack, &mut check_as);
-        check_as.into_errors()
+        check_all(&stack, &mut trial);
+        trial.into_errors()
     };
     // Use the wording of the engine that the user most likely meant.
     let closest = check_as(None);

@@ -21,7 +21,7 @@ pub(super) struct ErrorLog {
     spans: BTreeMap<KeyPath, KeySpans>,
     invalid_paths: BTreeSet<KeyPath>,
     /// The spans affected by TOML syntax errors. Further errors inside these spans are not reported.
-    unrecovered_syntax: Vec<Range<usize>>,
+    suppressed_spans: Vec<Range<usize>>,
     /// Whether a syntax error may have affected the rest of the file.
     has_unrecovered_error: bool,
     /// The start offsets of values that come from an input's default.
@@ -30,8 +30,8 @@ pub(super) struct ErrorLog {
 
 impl ErrorLog {
     /// Reports a syntax error that parsing could not skip. Suppresses later errors in `span`, and all later conflict errors.
-    pub(super) fn unrecovered_syntax(&mut self, error: StackError, span: Range<usize>) {
-        self.unrecovered_syntax.push(span);
+    pub(super) fn report_unrecovered_syntax(&mut self, error: StackError, span: Range<usize>) {
+        self.suppressed_spans.push(span);
         self.has_unrecovered_error = true;
         self.errors.push(error.code(ErrorCode::Toml));
     }
@@ -43,7 +43,7 @@ impl ErrorLog {
 
     /// Suppresses errors in a span that holds a placeholder for broken input.
     pub(super) fn suppress(&mut self, span: Range<usize>) {
-        self.unrecovered_syntax.push(span);
+        self.suppressed_spans.push(span);
     }
 
     /// Reports an error, and marks the value at `path` as invalid.
@@ -55,7 +55,7 @@ impl ErrorLog {
     /// Reports an error without marking any value as invalid, for example for an unknown key.
     pub(super) fn report(&mut self, error: StackError) {
         let start = error.labels.first().map_or(0, |label| label.span.start);
-        if !self.unrecovered_syntax.iter().any(|span| span.contains(&start)) {
+        if !self.suppressed_spans.iter().any(|span| span.contains(&start)) {
             self.errors.push(error);
         }
     }

@@ -342,7 +342,8 @@ impl<'t> ModuleExpander<'_, 't> {
         let (document, errors) = DeTable::parse_recoverable(normalized);
         for (error, affected) in parse_errors::describe_errors(normalized, &errors) {
             let error = tree::shift_error(error, start);
-            self.findings.unrecovered_syntax(error, affected.start + start..affected.end + start);
+            self.findings
+                .report_unrecovered_syntax(error, affected.start + start..affected.end + start);
         }
         let entries = tree::shift_table(document.into_inner(), start);
         tables::check_module_tables(&entries, self.findings);

@@ -37,7 +37,7 @@ pub(super) fn recover_syntax<'t>(text: &'t str, findings: &mut ErrorLog) -> Cow<
     let Some(patched) = recovery::recover(text, &errors) else {
         parse_errors::describe_errors(text, &errors)
             .into_iter()
-            .for_each(|(error, affected)| findings.unrecovered_syntax(error, affected));
+            .for_each(|(error, affected)| findings.report_unrecovered_syntax(error, affected));
         return text.into();
     };
     patched.mark_holes(findings);

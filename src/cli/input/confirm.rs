@@ -4,7 +4,7 @@ use std::io::{
     BufRead, IsTerminal, {self},
 };
 
-use crate::cli::exit::{CommandError, Exit};
+use crate::cli::exit::CommandError;
 use crate::cli::output::screen::Screen;
 
 /// Prompts with `question`, and fails unless the user enters exactly `word`. `flag` is the option that skips the prompt.
@@ -26,6 +26,5 @@ pub(crate) fn prompt(
     if read.is_ok() && answer.trim() == word {
         return Ok(());
     }
-    let message = "not confirmed; nothing was changed".to_owned();
-    Err(CommandError::Other { message, help: None, exit_code: Exit::Error })
+    Err(CommandError::without_help("not confirmed; nothing was changed"))
 }

@@ -52,16 +52,18 @@ impl InputOptions {
         &self,
     ) -> Result<(Vec<ExternalInput>, BTreeMap<String, String>), CommandError> {
         let variable = |(name, value): (String, String)| {
-            let from = name.clone();
+            let origin = name.clone();
             let name = name.strip_prefix(ENV_PREFIX)?.to_owned();
-            Some(ExternalInput { name, parse_value: value, origin: from, is_global: true })
+            Some(ExternalInput { name, value, origin, is_global: true })
         };
         let text = |raw: std::ffi::OsString| raw.into_string().ok();
-        let variables = std::env::vars_os().filter_map(|(name, value)| Some((text(name)?, text(value)?)));
+        let variables =
+            std::env::vars_os().filter_map(|(name, value)| Some((text(name)?, text(value)?)));
         let mut values: Vec<ExternalInput> = variables.filter_map(variable).collect();
         values.sort_by(|one, other| one.name.cmp(&other.name));
-        let digest =
-            |input: &ExternalInput| (format!("${}", input.origin), digest_of(input.parse_value.as_bytes()));
+        let digest = |input: &ExternalInput| {
+            (format!("${}", input.origin), digest_of(input.value.as_bytes()))
+        };
         let mut digests: BTreeMap<String, String> = values.iter().map(digest).collect();
         for file in &self.inputs {
             let bytes = read(file)?;
@@ -70,7 +72,7 @@ impl InputOptions {
         }
         values.extend(self.set.iter().map(|(name, value)| ExternalInput {
             name: name.clone(),
-            parse_value: value.clone(),
+            value: value.clone(),
             origin: format!("--set {name}"),
             is_global: false,
         }));
@@ -104,7 +106,8 @@ impl InputOptions {
         let set = self.set.iter().map(|(name, value)| {
             let unquoted = value.trim_matches(['"', '\'']);
             let is_secret = |secret: &&str| {
-                unquoted.contains(secret) || unquoted.len() > SHORT_VALUE_LEN && secret.contains(unquoted)
+                unquoted.contains(secret)
+                    || unquoted.len() > SHORT_VALUE_LEN && secret.contains(unquoted)
             };
             let value = if secrets.iter().any(is_secret) { HIDDEN } else { value };
             ["--set".to_owned(), format!("{name}={value}")]
@@ -139,7 +142,7 @@ fn parse_inputs_file(path: &Path, bytes: &[u8]) -> Result<Vec<ExternalInput>, Co
     })?;
     let values = table.get_ref().iter().map(|(name, value)| ExternalInput {
         name: name.get_ref().clone().into_owned(),
-        parse_value: inline_value(value, &text),
+        value: inline_value(value, &text),
         origin: display_path.clone(),
         is_global: false,
     });

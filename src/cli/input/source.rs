@@ -133,14 +133,19 @@ fn parse_stack(
         extra_args: Vec::new(),
     };
     let digest = digest(bytes, &context);
-    let mut add =
-        |path: &Path, bytes: &[u8]| sources.insert(path.display().to_string(), digest_of(bytes));
+    let mut add = |path: &Path, bytes: &[u8]| {
+        sources.insert(path.display().to_string(), digest_of(bytes));
+    };
     add(path, bytes);
     for (path, text) in texts.borrow().iter() {
-        text.iter().for_each(|text| drop(add(path, text.as_bytes())));
+        if let Ok(text) = text {
+            add(path, text.as_bytes());
+        }
     }
-    if let Some(lock) = modules.lock_file() {
-        std::fs::read(&lock).iter().for_each(|bytes| drop(add(&lock, bytes)));
+    if let Some(lock) = modules.lock_file()
+        && let Ok(bytes) = std::fs::read(&lock)
+    {
+        add(&lock, &bytes);
     }
     // Standard input and pipes cannot be read again.
     sources.retain(|name, _| name.starts_with('$') || Path::new(name).is_file());

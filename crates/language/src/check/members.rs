@@ -23,7 +23,9 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
         }
         match driver(cluster.engine).info().voters_count() {
             None if has_control(cluster.engine) => check_control(cluster, findings),
-            None => drop(bootstrap_pool(cluster, findings)),
+            None => {
+                bootstrap_pool(cluster, findings);
+            }
             Some(voters) => check_voter_count(cluster, voters.key.name, findings),
         }
         check_replication(cluster, findings);

@@ -53,7 +53,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
                 path.extend((content != VolumeContent::Data).then(|| content.as_str()));
                 path.push("max_size");
                 require(stack, Repair::ExpandVolumes, &path, findings);
-                check_ceiling(stack, storage, &path, findings);
+                check_max_size(stack, storage, &path, findings);
             }
         }
     }
@@ -90,7 +90,10 @@ fn require(stack: &Stack, repair: Repair, path: &[&str], findings: &mut ErrorLog
                 format!("add an `[unattended]` table with `image` and `allow = [\"{repair}\"]`");
             report(path, &format!("`{key}` requires `[unattended]`"), &help, findings);
         }
-        Some(it) if !it.allow.contains(&repair) && findings.is_valid(&["unattended", "allow"]) => {
+        Some(unattended)
+            if !unattended.allow.contains(&repair)
+                && findings.is_valid(&["unattended", "allow"]) =>
+        {
             let help = format!("add `\"{repair}\"` to `allow`, or remove `{key}`");
             report(
                 path,
@@ -103,7 +106,7 @@ fn require(stack: &Stack, repair: Repair, path: &[&str], findings: &mut ErrorLog
     }
 }
 
-fn check_ceiling(stack: &Stack, storage: &Storage, path: &[&str], findings: &mut ErrorLog) {
+fn check_max_size(stack: &Stack, storage: &Storage, path: &[&str], findings: &mut ErrorLog) {
     if storage.max_size < Some(storage.size) {
         report(
             path,

@@ -18,7 +18,7 @@ use crate::lookalikes;
 pub struct ExternalInput {
     pub name: String,
     /// The value, as TOML or as an unquoted string.
-    pub parse_value: String,
+    pub value: String,
     /// The value's origin for error messages, such as `--set` or a file name.
     pub origin: String,
     /// True if the value is offered to all stacks, as an environment variable is. A stack that does not declare the input then
@@ -34,9 +34,8 @@ pub(super) fn parse_inputs<'t>(
 ) -> BTreeMap<String, TomlNode<'t>> {
     let mut inputs = BTreeMap::new();
     for external in all {
-        let found = find_declaration(entries, external);
-        let (name, declared) =
-            (found.map_or(&*external.name, |found| found.0), found.map(|found| found.1));
+        let (name, declared) = find_declaration(entries, external).unzip();
+        let name = name.unwrap_or(&external.name);
         if declared.is_none() && external.is_global {
             continue;
         }
@@ -44,10 +43,9 @@ pub(super) fn parse_inputs<'t>(
         let kind = kind.map(lookalikes::fold_keyword).unwrap_or_default();
         // Prefix the name, so that a value that may be a secret is redacted as it would be in a stack.
         let key = format!("{name} = ");
-        let start = sources.add(&external.origin, &format!("{key}{}", external.parse_value), None)
-            + key.len();
-        let node =
-            Spanned::new(0..external.parse_value.len(), parse_value(&external.parse_value, &kind));
+        let start =
+            sources.add(&external.origin, &format!("{key}{}", external.value), None) + key.len();
+        let node = Spanned::new(0..external.value.len(), parse_value(&external.value, &kind));
         inputs.insert(name.to_owned(), tree::shift_value(node, start));
     }
     inputs

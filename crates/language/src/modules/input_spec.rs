@@ -51,11 +51,18 @@ enum InputType {
 
 struct InputSpec {
     kind: InputType,
-    /// The input's minimum and maximum, each as a number and as written in the file.
-    bounds: [Option<(i128, String)>; 2],
+    min: Option<InputBound>,
+    max: Option<InputBound>,
     pattern: Option<String>,
     allowed: Vec<String>,
     help: Option<String>,
+}
+
+/// The minimum or maximum of an input.
+struct InputBound {
+    amount: i128,
+    /// The bound as written in the file.
+    text: String,
 }
 
 /// Resolves each input to its given value or its default. `call_site` is the span of the module call, or `0..0` for the
@@ -117,16 +124,20 @@ fn parse_spec(name: &str, value: &Value<'_>, findings: &mut ErrorLog) -> Option<
     let kind = table.require("type", "`type = \"string\"`", findings);
     let kind = kind.and_then(|kind| kind.keyword("type", &TYPES, findings))?;
     check_limits(&table, kind, findings);
-    let bounds = ["min", "max"].map(|key| {
+    let [min, max] = ["min", "max"].map(|key| {
         let bound = table.get(key, findings)?;
-        Some((numeric_value(&bound, kind, findings)?, bound.scalar(findings)?))
+        Some(InputBound {
+            amount: numeric_value(&bound, kind, findings)?,
+            text: bound.scalar(findings)?,
+        })
     });
     let text = |key, findings: &mut ErrorLog| table.get(key, findings)?.text(findings);
     let allowed = table.get("allowed", findings);
     let allowed = allowed.map_or_else(Vec::new, |allowed| allowed.list(findings));
     let declared = InputSpec {
         kind,
-        bounds,
+        min,
+        max,
         pattern: text("pattern", findings),
         allowed: allowed.iter().filter_map(|value| value.scalar(findings)).collect(),
         help: text("help", findings),
@@ -207,11 +218,10 @@ fn check(value: &Value<'_>, spec: &InputSpec, findings: &mut ErrorLog) {
 
 fn check_bounds(value: &Value<'_>, spec: &InputSpec, findings: &mut ErrorLog) {
     let Some(amount) = numeric_value(value, spec.kind, findings) else { return };
-    let [min, max] = &spec.bounds;
-    let min = min.as_ref().filter(|it| amount < it.0).map(|it| (&it.1, "at least"));
-    let max = max.as_ref().filter(|it| amount > it.0).map(|it| (&it.1, "at most"));
+    let min = spec.min.as_ref().filter(|min| amount < min.amount).map(|min| (min, "at least"));
+    let max = spec.max.as_ref().filter(|max| amount > max.amount).map(|max| (max, "at most"));
     if let Some((bound, relation)) = min.or(max) {
-        let message = format!("{} must be {relation} {bound}", value.name());
+        let message = format!("{} must be {relation} {}", value.name(), bound.text);
         let help = spec.help.clone().unwrap_or_else(|| {
             "the input's declaration sets the allowed range with `min` and `max`".to_owned()
         });

@@ -409,10 +409,12 @@ fn describe_type(value: &DeValue<'_>) -> &'static str {
 fn to_json(value: &DeValue<'_>) -> serde_json::Value {
     match value {
         DeValue::String(text) => text.as_ref().into(),
-        DeValue::Integer(it) => i64::from_str_radix(it.as_str(), it.radix()).ok().into(),
-        DeValue::Boolean(it) => (*it).into(),
-        DeValue::Float(it) => it.as_str().into(),
-        DeValue::Datetime(it) => it.to_string().into(),
+        DeValue::Integer(integer) => {
+            i64::from_str_radix(integer.as_str(), integer.radix()).ok().into()
+        }
+        DeValue::Boolean(flag) => (*flag).into(),
+        DeValue::Float(float) => float.as_str().into(),
+        DeValue::Datetime(date) => date.to_string().into(),
         DeValue::Array(items) => items.iter().map(|item| to_json(item.get_ref())).collect(),
         DeValue::Table(table) => table
             .iter()

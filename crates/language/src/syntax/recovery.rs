@@ -58,15 +58,15 @@ pub(super) fn recover(text: &str, errors: &[Error]) -> Option<RecoveredText> {
     let (mut errors, mut parsed_until) = (errors.to_vec(), 0);
     for pass in 0..=BYTES_MAX / text.len().max(BYTES_MAX / HOLES_MAX) {
         for error in &errors {
-            let is_new = place(error) >= parsed_until;
-            if recovered.blank_out(text, place(error), pass, is_new)? && pass > 0 {
+            let is_new = error_offset(error) >= parsed_until;
+            if recovered.blank_out(text, error_offset(error), pass, is_new)? && pass > 0 {
                 recovered.errors.push(error.clone());
             }
         }
         parsed_until = errors
             .iter()
             .filter(|error| stops_parser(error))
-            .map(place)
+            .map(error_offset)
             .min()
             .unwrap_or(text.len());
         errors = DeTable::parse_recoverable(&recovered.text).1;
@@ -80,7 +80,7 @@ pub(super) fn recover(text: &str, errors: &[Error]) -> Option<RecoveredText> {
     None
 }
 
-fn place(error: &Error) -> usize {
+fn error_offset(error: &Error) -> usize {
     error.span().map_or(0, |span| span.start)
 }
 
@@ -110,7 +110,7 @@ impl RecoveredText {
         }
         let is_first = existing_pass.is_none_or(|hole_pass| hole_pass == pass);
         let value = value(line, at - start).map(|span| start + span.start..start + span.end);
-        let new_hole = |place, new_hole| Hole { span: place, kind: new_hole, pass };
+        let new_hole = |span, kind| Hole { span, kind, pass };
         let hole = match value.filter(|_| is_first) {
             _ if is_header(line) => {
                 let end = section_end(text, start).min(text.len());
@@ -154,10 +154,10 @@ impl RecoveredText {
             offset: hole.span.start,
             text: &self.text,
             section: (0, Vec::new()),
-            visit_value: None,
+            value_path: None,
         };
         search.visit_table(document.get_ref(), &mut Vec::new());
-        search.visit_value.unwrap_or(search.section.1)
+        search.value_path.unwrap_or(search.section.1)
     }
 }
 
@@ -215,7 +215,7 @@ struct PathSearch<'a> {
     /// The offset and path of the last header before `offset`.
     section: (usize, KeyPath),
     /// The path of the innermost value that contains `offset`.
-    visit_value: Option<KeyPath>,
+    value_path: Option<KeyPath>,
 }
 
 impl PathSearch<'_> {
@@ -228,14 +228,14 @@ impl PathSearch<'_> {
     }
 
     fn visit_value(&mut self, value: &Spanned<DeValue<'_>>, path: &mut KeyPath) {
-        let (span, it) = (value.span(), value.get_ref());
-        let is_section = it.is_table() && self.text[span.start..].starts_with('[');
+        let span = value.span();
+        let is_section = value.get_ref().is_table() && self.text[span.start..].starts_with('[');
         if is_section && (self.section.0..=self.offset).contains(&span.start) {
             self.section = (span.start, path.clone());
         } else if span.contains(&self.offset) {
-            self.visit_value = Some(path.clone());
+            self.value_path = Some(path.clone());
         }
-        match it {
+        match value.get_ref() {
             DeValue::Table(entries) => self.visit_table(entries, path),
             DeValue::Array(items) => {
                 for (index, item) in items.iter().enumerate() {

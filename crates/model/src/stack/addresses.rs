@@ -216,12 +216,12 @@ impl Stack {
             tier.name.clone()
         });
         original.clusters = rename_keys(&self.clusters, |name, cluster| {
-            cluster.pools = rename_keys(&cluster.pools, |pool, it| {
-                for storage in it.storage_mut() {
+            cluster.pools = rename_keys(&cluster.pools, |pool_name, pool| {
+                for storage in pool.storage_mut() {
                     storage.tier = original_name(renames, &ResourceAddress::tier(&storage.tier));
                 }
-                it.name = original_name(renames, &ResourceAddress::pool(name, pool));
-                it.name.clone()
+                pool.name = original_name(renames, &ResourceAddress::pool(name, pool_name));
+                pool.name.clone()
             });
             cluster.name = original_name(renames, &ResourceAddress::cluster(name));
             cluster.name.clone()

@@ -1,13 +1,13 @@
 //! Parses durations such as `90s`, `15m` and `1h30m`.
 
 /// The longest allowed duration. An operation that takes over a month should be planned again rather than awaited.
-pub const SECONDS_MAX: u64 = 30 * 24 * 3600;
+const SECONDS_MAX: u64 = 30 * 24 * 3600;
 
 /// The units in their required order, each with its length in seconds and its accepted spellings.
-const UNITS: [(char, u64, &[&str]); 3] = [
-    ('h', 3600, &["h", "hr", "hrs", "hour", "hours"]),
-    ('m', 60, &["m", "min", "mins", "minute", "minutes"]),
-    ('s', 1, &["s", "sec", "secs", "second", "seconds"]),
+const UNITS: [(u64, &[&str]); 3] = [
+    (3600, &["h", "hr", "hrs", "hour", "hours"]),
+    (60, &["m", "min", "mins", "minute", "minutes"]),
+    (1, &["s", "sec", "secs", "second", "seconds"]),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,14 +36,14 @@ pub fn parse_seconds(text: &str) -> Result<u64, DurationError> {
     while !rest.is_empty() {
         let (digits, tail) = split(rest, |ch| !ch.is_ascii_digit());
         let (unit, tail) = split(tail, |ch| ch.is_ascii_digit());
-        let is_unit = |(_, _, words): &(char, u64, &[&str])| words.contains(&unit);
+        let is_unit = |(_, words): &(u64, &[&str])| words.contains(&unit);
         if digits.is_empty() || !UNITS.iter().any(is_unit) {
             return Err(DurationError::Syntax);
         }
         let index = units.iter().position(is_unit).ok_or(DurationError::UnitOrder)?;
         // A number that overflows 64 bits is too long in any unit.
         let count: u64 = digits.parse().map_err(|_| DurationError::TooLong)?;
-        let unit_seconds = count.checked_mul(units[index].1).ok_or(DurationError::TooLong)?;
+        let unit_seconds = count.checked_mul(units[index].0).ok_or(DurationError::TooLong)?;
         total = total.checked_add(unit_seconds).ok_or(DurationError::TooLong)?;
         units = &units[index + 1..];
         rest = tail;

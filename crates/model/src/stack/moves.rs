@@ -1,9 +1,11 @@
 //! Resolves the renames that `[[moved]]` entries declare.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
-use crate::stack::Stack;
-use crate::stack::addresses::ResourceAddress;
+use crate::stack::addresses::{ResourceAddress, object_name_for};
+use crate::stack::{Cluster, Stack};
 
 /// The rename of a resource: a `[[moved]]` entry, or a rename that an entry implies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -53,7 +55,8 @@ impl Stack {
 
     pub fn resource_addresses(&self) -> Vec<ResourceAddress> {
         let pools = |cluster: &str| {
-            let pools = self.clusters.get(cluster).into_iter().flat_map(|cluster| cluster.pools.keys());
+            let pools =
+                self.clusters.get(cluster).into_iter().flat_map(|cluster| cluster.pools.keys());
             pools.map(|pool| ResourceAddress::pool(cluster, pool)).collect::<Vec<ResourceAddress>>()
         };
         let clusters = self
@@ -91,7 +94,11 @@ impl Stack {
     }
 
     fn next_name(&self, from: &ResourceAddress) -> Option<String> {
-        let own = self.moved.iter().find(|entry| entry.from == *from).map(|entry| entry.to.name().to_owned());
+        let own = self
+            .moved
+            .iter()
+            .find(|entry| entry.from == *from)
+            .map(|entry| entry.to.name().to_owned());
         own.or_else(|| {
             let (module, name) = from.name().rsplit_once('.')?;
             Some(format!("{}.{name}", self.in_next_module(module)?))
@@ -110,7 +117,9 @@ impl Stack {
                 && (key.is_empty() || !is_keyed_instance(&entry.to, &entry.from) || !module.starts_with(&entry.to));
             is_moved.then_some((entry, rest))
         });
-        moves.max_by_key(|(entry, _)| entry.from.len()).map(|(entry, rest)| format!("{}{rest}", entry.to))
+        moves
+            .max_by_key(|(entry, _)| entry.from.len())
+            .map(|(entry, rest)| format!("{}{rest}", entry.to))
     }
 
     /// Returns the name that a `[[moved]]` entry renames a pool to. The entry may use an old or current name of the cluster.
@@ -135,15 +144,15 @@ impl Stack {
         }
         None
     }
-}
 
-impl Stack {
     /// Returns the names that a cluster's objects may have: its own name, and its names before any `[[moved]]` entry.
-    pub fn possible_names(&self, cluster: &super::Cluster) -> std::collections::BTreeSet<String> {
+    pub fn possible_names(&self, cluster: &Cluster) -> BTreeSet<String> {
         let now = ResourceAddress::cluster(&cluster.name);
-        let before =
-            self.moved.iter().filter(|entry| self.final_address(&entry.from).as_ref() == Some(&now));
-        let before = before.map(|entry| super::addresses::object_name_for(entry.from.name()).to_string());
+        let before = self
+            .moved
+            .iter()
+            .filter(|entry| self.final_address(&entry.from).as_ref() == Some(&now));
+        let before = before.map(|entry| object_name_for(entry.from.name()));
         before.chain([cluster.name.clone()]).collect()
     }
 }

@@ -35,8 +35,9 @@ impl PodPatch {
     /// containers of other pools, and the volumes that only those containers mount.
     pub fn for_container(&self, container: &str) -> Option<Value> {
         let mut spec = self.spec.as_object()?.clone();
-        let is_foreign =
-            |other: &&Value| name_of(other) != container && MEMBER_CONTAINERS.contains(&name_of(other));
+        let is_foreign = |other: &&Value| {
+            name_of(other) != container && MEMBER_CONTAINERS.contains(&name_of(other))
+        };
         let is_needed = |volume: &&Value| {
             let mounts = |user: &&Value| {
                 items(user, "volumeMounts").iter().any(|mount| name_of(mount) == name_of(volume))

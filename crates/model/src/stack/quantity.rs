@@ -78,12 +78,12 @@ impl Quantity {
 
     /// Returns the number of whole units, rounded up as in Kubernetes.
     pub fn bytes(self) -> u64 {
-        u64::try_from(self.nanos.div_ceil_to(UNIT)).unwrap_or(u64::MAX)
+        u64::try_from(div_ceil(self.nanos, UNIT)).unwrap_or(u64::MAX)
     }
 
     /// Returns the number of thousandths of a unit, rounded up.
     pub fn milli(self) -> u64 {
-        u64::try_from(self.nanos.div_ceil_to(UNIT / 1000)).unwrap_or(u64::MAX)
+        u64::try_from(div_ceil(self.nanos, UNIT / 1000)).unwrap_or(u64::MAX)
     }
 
     pub fn is_integer(self) -> bool {
@@ -97,7 +97,7 @@ impl Quantity {
 
 /// Parses a quantity into thousandths of a unit, rounded up. Unlike [`Quantity::milli`], the result never saturates.
 pub fn parse_milli(text: &str) -> Option<i128> {
-    Some(text.parse::<Quantity>().ok()?.nanos.div_ceil_to(UNIT / 1000))
+    Some(div_ceil(text.parse::<Quantity>().ok()?.nanos, UNIT / 1000))
 }
 
 /// Returns the form in which the API server stores a quantity. Invalid input is returned unchanged.
@@ -105,14 +105,8 @@ pub fn canonicalize(text: &str) -> String {
     text.parse::<Quantity>().map_or_else(|_| text.to_owned(), |quantity| quantity.to_string())
 }
 
-trait DivCeil {
-    fn div_ceil_to(self, step: i128) -> i128;
-}
-
-impl DivCeil for i128 {
-    fn div_ceil_to(self, step: i128) -> i128 {
-        self / step + i128::from(self % step != 0)
-    }
+fn div_ceil(nanos: i128, step: i128) -> i128 {
+    nanos / step + i128::from(nanos % step != 0)
 }
 
 impl FromStr for Quantity {

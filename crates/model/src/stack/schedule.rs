@@ -202,7 +202,8 @@ impl fmt::Display for MaintenanceWindow {
             let days = self.days.iter().filter_map(|day| Self::DAYS.get(*day).copied());
             write!(f, "{} ", Vec::from_iter(days).join(","))?;
         }
-        let [from, to] = [self.from, self.to].map(|minutes| format!("{:02}:{:02}", minutes / 60, minutes % 60));
+        let [from, to] =
+            [self.from, self.to].map(|minutes| format!("{:02}:{:02}", minutes / 60, minutes % 60));
         write!(f, "{} {}", [from, to].join("-"), self.timezone)
     }
 }

@@ -38,7 +38,7 @@ impl ModuleLockFile {
             let hex = text
                 .split_once(':')
                 .filter(|(kind, _)| ["sha256", "sha512"].contains(kind))
-                .map_or(text, |it| it.1);
+                .map_or(text, |(_, hex)| hex);
             hex.len() >= 40 && hex.bytes().all(|byte| byte.is_ascii_hexdigit())
         };
         if let Some((name, _)) = digests.iter().find(|(_, digest)| !is_digest(digest)) {
@@ -81,8 +81,9 @@ impl ModuleLockFile {
 /// Removes the credentials from a source, because the lock file is committed. An SSH user name without a password is kept.
 fn without_password(name: &str) -> String {
     let authority = name.split_once("://").and_then(|(_, rest)| rest.split('/').next());
-    let has_password =
-        authority.and_then(|authority| authority.rsplit_once('@')).is_some_and(|(login, _)| login.contains(':'));
+    let has_password = authority
+        .and_then(|authority| authority.rsplit_once('@'))
+        .is_some_and(|(login, _)| login.contains(':'));
     if has_password || name.starts_with("git::http") {
         strip_url_credentials(name)
     } else {

@@ -80,7 +80,8 @@ async fn access_token(
     let challenges =
         http_auth::parse_challenges(challenge.to_str().unwrap_or_default()).unwrap_or_default();
     let parameter = |name: &str| {
-        let bearer = challenges.iter().find(|challenge| challenge.scheme.eq_ignore_ascii_case("bearer"))?;
+        let bearer =
+            challenges.iter().find(|challenge| challenge.scheme.eq_ignore_ascii_case("bearer"))?;
         bearer
             .params
             .iter()
