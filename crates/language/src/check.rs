@@ -25,7 +25,7 @@ use tsinfra_model::stack::Stack;
 use crate::findings::ErrorLog;
 
 /// Runs all checks. If a cluster's engine is unknown, reports only the errors that occur with every engine.
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     let engine = |cluster: &String| ["cluster", cluster, "engine"].map(str::to_owned);
     let names = stack.clusters.keys();
     let unknown: Vec<&String> =
@@ -34,7 +34,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
         return check_all(stack, findings);
     }
     let check_as = |chosen: Option<EngineKind>| {
-        let (mut stack, mut trial) = (stack.clone(), findings.without_errors());
+        let (mut stack, trial) = (stack.clone(), findings.without_errors());
         for name in &unknown {
             trial.mark_valid(&engine(name));
             if let Some(cluster) = stack.clusters.get_mut(*name) {
@@ -49,7 +49,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
                 }
             }
         }
-        check_all(&stack, &mut trial);
+        check_all(&stack, &trial);
         trial.into_errors()
     };
     // Use the wording of the engine that the user most likely meant.
@@ -57,7 +57,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
     findings.add_common(closest, &EngineKind::ALL.map(|engine| check_as(Some(engine))));
 }
 
-fn check_all(stack: &Stack, findings: &mut ErrorLog) {
+fn check_all(stack: &Stack, findings: &ErrorLog) {
     names::check(stack, findings);
     inherited::check(stack, findings);
     volumes::check(stack, findings);

@@ -1,19 +1,20 @@
 //! The definition of the stack language: every table and key, with its type and description.
 //!
-//! The parser accepts only the keys in these lists. The JSON Schema for editors, `tsinfra explain` and the tables in
-//! docs/stack.md are generated from them.
+//! The parser takes the valid keys, and each key's type, range, keywords and example, from these
+//! lists. The JSON Schema for editors, `tsinfra explain` and the tables in docs/stack.md are
+//! generated from them.
 
 pub(super) mod backup;
 pub(super) mod cluster;
 pub(super) mod engine;
 pub(super) mod helm;
-pub(super) mod inherited;
+mod inherited;
 mod key;
 mod lookup;
 pub(super) mod module;
 pub(super) mod aliases;
 pub(super) mod pod;
-pub(super) mod pool;
+mod pool;
 mod schema;
 pub(super) mod storage;
 
@@ -26,7 +27,7 @@ pub use lookup::{KeyEntry, entries, find_by_path, normalize_name, search};
 pub use schema::schema;
 pub use topics::{TOPICS, Topic, topic};
 
-pub(super) const STACK: [Key; 8] = [
+const STACK: [Key; 8] = [
     Key::new(
         "name",
         ValueType::Text,
@@ -88,7 +89,7 @@ pub(super) const STACK: [Key; 8] = [
     .example("\">=0.1, <0.3\""),
 ];
 
-pub(super) const TARGET: [Key; 3] = [
+const TARGET: [Key; 3] = [
     Key::new(
         "sandbox",
         ValueType::Bool,
@@ -113,21 +114,23 @@ pub(super) const TARGET: [Key; 3] = [
     .example("\"~/.kube/plant\""),
 ];
 
-pub(super) const MOVE: [Key; 2] = [
+const MOVE: [Key; 2] = [
     Key::new(
         "from",
         ValueType::Text,
         "The old address of the renamed cluster, pool, tier or module.",
     )
     .required()
-    .example("\"cluster.history.pool.data\""),
+    .example("\"cluster.history.pool.data\"")
+    .error_example("\"cluster.OLD\""),
     Key::new(
         "to",
         ValueType::Text,
         "The new address of the renamed cluster, pool, tier or module.",
     )
     .required()
-    .example("\"cluster.history.pool.hot\""),
+    .example("\"cluster.history.pool.hot\"")
+    .error_example("\"cluster.NEW\""),
 ];
 
 const MOVED: Key = Key::new(
@@ -144,7 +147,8 @@ pub fn stack() -> Vec<Key> {
             "Sets the name and namespace of the stack, and other options that apply to the whole \
              stack.",
         )
-        .required(),
+        .required()
+        .if_missing("a `[stack]` table with `name = \"plant\"`"),
         Key::new(
             "target",
             ValueType::Table(|| TARGET.into()),

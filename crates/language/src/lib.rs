@@ -51,9 +51,9 @@ pub fn read_with(
              editor";
         return Err(file_error(file_name, error.help(help)));
     }
-    let (mut findings, mut sources) = (ErrorLog::default(), Sources::new(file_name, text));
+    let (findings, mut sources) = (ErrorLog::default(), Sources::new(file_name, text));
     let normalized = normalize_toml(text);
-    let recovered = syntax::recover_syntax(&normalized, &mut findings);
+    let recovered = syntax::recover_syntax(&normalized, &findings);
     let (document, _) = DeTable::parse_recoverable(&recovered);
     let (mut entries, mut module_names) = (document.into_inner(), BTreeSet::new());
     let input_names = modules::input_names(&context.inputs, &entries);
@@ -62,13 +62,13 @@ pub fn read_with(
     if modules::needs_expansion(&entries, &recovered) || !context.inputs.is_empty() {
         files = ModuleFiles::load(&recovered, context);
         (entries, module_names, output_hosts) =
-            modules::expand(entries, context, &files, &mut sources, &mut findings);
+            modules::expand(entries, context, &files, &mut sources, &findings);
     }
-    let mut stack = syntax::read(&entries, &mut findings);
+    let mut stack = syntax::read(&entries, &findings);
     stack.modules = module_names;
     stack.inputs = input_names;
     stack.output_hosts = output_hosts;
-    check::check(&stack, &mut findings);
+    check::check(&stack, &findings);
     let errors = findings.into_errors();
     if errors.is_empty() { Ok(stack) } else { Err(StackErrors::from_sources(sources, errors)) }
 }

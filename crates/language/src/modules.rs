@@ -75,7 +75,7 @@ pub(super) fn expand<'t>(
     context: &'t ReadContext<'_>,
     files: &'t ModuleFiles,
     sources: &mut Sources,
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) -> (DeTable<'t>, BTreeSet<String>, BTreeMap<String, String>) {
     let mut expander = ModuleExpander {
         files,
@@ -89,7 +89,7 @@ pub(super) fn expand<'t>(
         is_aborted: false,
     };
     let given = external_inputs::parse_inputs(&context.inputs, &entries, expander.sources);
-    let inputs = expander.resolve_inputs(&mut entries, given, &(0..0));
+    let inputs = input_spec::resolve_values(&mut entries, given, &(0..0), findings);
     let level = ModuleLevel { prefix: String::new(), dir: context.dir.clone(), chain: Vec::new() };
     // A stack cannot have outputs. Keep them so that the parser reports the error.
     let outputs = entries.remove_entry("outputs");
@@ -113,7 +113,7 @@ pub(super) fn expand<'t>(
 struct ModuleExpander<'a, 't> {
     files: &'t ModuleFiles,
     sources: &'a mut Sources,
-    findings: &'a mut ErrorLog,
+    findings: &'a ErrorLog,
     /// The qualified names of the module instances so far.
     instance_names: BTreeSet<String>,
     location: StackLocation,
@@ -262,17 +262,22 @@ impl<'t> ModuleExpander<'_, 't> {
             return none;
         }
         let Some(source) = &call.source else { return none };
-        let dir = match self.files.resolve_dir(&level.dir, &source.0) {
+        let dir = match self.files.resolve_dir(&level.dir, source.get_ref()) {
             Ok(dir) => dir,
             Err(reason) => {
                 let message = format!("cannot read module {}: {reason}", quoted(&call.name));
-                let error = StackError::new(message).label(source.1.clone(), "cannot be read");
+                let error = StackError::new(message).label(source.span(), "cannot be read");
                 self.findings.report_module_error(error);
                 return none;
             }
         };
         let Some((mut entries, span)) = self.read_module(call, &dir, level) else { return none };
-        let inputs = self.resolve_inputs(&mut entries, call.inputs.clone(), &call.span);
+        let inputs = input_spec::resolve_values(
+            &mut entries,
+            call.inputs.clone(),
+            &call.span,
+            self.findings,
+        );
         let mut chain = level.chain.clone();
         chain.push(dir.clone());
         let inner = ModuleLevel { prefix: format!("{path}."), dir, chain };
@@ -304,7 +309,7 @@ impl<'t> ModuleExpander<'_, 't> {
         dir: &Path,
         level: &ModuleLevel,
     ) -> Option<(DeTable<'t>, Range<usize>)> {
-        let (_, span) = call.source.as_ref()?;
+        let span = &call.source.as_ref()?.span();
         let error_at_source = |message: String, label: &str, help: &str| {
             StackError::new(message).label(span.clone(), label).help(help)
         };
@@ -348,17 +353,6 @@ impl<'t> ModuleExpander<'_, 't> {
         let entries = tree::shift_table(document.into_inner(), start);
         tables::check_module_tables(&entries, self.findings);
         Some((entries, start..start + text.len().min(1)))
-    }
-
-    /// Resolves the values of the inputs that a stack or module declares.
-    fn resolve_inputs(
-        &mut self,
-        entries: &mut DeTable<'t>,
-        given: BTreeMap<String, TomlNode<'t>>,
-        call_site: &Range<usize>,
-    ) -> Inputs<'t> {
-        let declared = entries.remove_entry("inputs");
-        input_spec::resolve_values(declared, given, call_site, self.findings)
     }
 
     /// Replaces all expressions in a value with their results.

@@ -8,14 +8,14 @@ use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
 use crate::names;
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     for backup in stack.backups.values() {
         let path = |key| ["backup", backup.name.as_str(), key];
         if let Err(why) = names::dns_label(&backup.name) {
             let error =
                 StackError::new(format!("invalid backup name {}: {why}", quoted(&backup.name)));
             let error = error.label(findings.key_span(&path("")[..2]), "invalid name");
-            findings.report(error.help(names::DNS_LABEL_HELP));
+            findings.report(error.help(names::DNS_LABEL.help));
         }
         let is_allowed = |directory: &&String| {
             stack.paths.is_empty() || stack.paths.iter().any(|outer| is_within(outer, directory))
@@ -88,7 +88,7 @@ fn volume_around(stack: &Stack, path: &str) -> Option<String> {
     stack.storage.values().flat_map(directories).find(|directory| is_within(directory, path))
 }
 
-fn check_cluster(cluster: &Cluster, path: &[&str], findings: &mut ErrorLog) {
+fn check_cluster(cluster: &Cluster, path: &[&str], findings: &ErrorLog) {
     let (message, help) = if driver(cluster.engine).info().backups.is_none() {
         (
             format!("tsinfra cannot back up or restore {}", cluster.engine.title()),

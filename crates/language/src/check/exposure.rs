@@ -8,7 +8,7 @@ use tsinfra_model::stack::{Cluster, ExposeKind, Pool, Stack};
 use crate::diagnostics::StackError;
 use crate::findings::ErrorLog;
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     for cluster in stack.clusters.values() {
         if findings.is_valid(&["cluster", &cluster.name, "engine"]) {
             check_protocols(cluster, findings);
@@ -18,7 +18,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
 }
 
 /// Rejects a protocol that the engine lacks, and settings that would keep members from serving an exposed protocol.
-fn check_protocols(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_protocols(cluster: &Cluster, findings: &ErrorLog) {
     let engine = driver(cluster.engine);
     let span = findings.value_span(&["cluster", &cluster.name, "expose", "ports"]);
     let offered = || engine.client_protocols().iter().map(|(protocol, _)| *protocol);
@@ -51,7 +51,7 @@ fn check_protocols(cluster: &Cluster, findings: &mut ErrorLog) {
 }
 
 /// Checks that no two clusters request the same node port.
-fn check_node_ports(stack: &Stack, findings: &mut ErrorLog) {
+fn check_node_ports(stack: &Stack, findings: &ErrorLog) {
     let mut used_ports: BTreeMap<u16, &str> = BTreeMap::new();
     for cluster in stack.clusters.values() {
         let ExposeKind::NodePort(Some(port)) = cluster.expose.kind else {

@@ -7,7 +7,7 @@ use tsinfra_model::stack::Stack;
 use crate::diagnostics::StackError;
 use crate::findings::ErrorLog;
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     // The owner of each name, by kind and name. tsinfra's own names come first.
     let mut owners: BTreeMap<(&str, String), String> = BTreeMap::new();
     for cluster in stack.clusters.values() {

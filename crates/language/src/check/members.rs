@@ -12,7 +12,7 @@ use tsinfra_model::wording::count;
 use crate::diagnostics::StackError;
 use crate::findings::ErrorLog;
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     for cluster in stack.clusters.values() {
         for pool in cluster.pools.values() {
             check_role(cluster, pool, findings);
@@ -34,7 +34,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
 }
 
 /// Checks that the cluster has no more members than the database can list.
-fn check_size(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_size(cluster: &Cluster, findings: &ErrorLog) {
     let members: u64 = cluster.pools.values().map(|pool| u64::from(pool.nodes)).sum();
     if let Some(limit) = driver(cluster.engine).info().max_members.filter(|limit| members > *limit)
     {
@@ -66,7 +66,7 @@ fn all_roles_valid(cluster: &Cluster, findings: &ErrorLog) -> bool {
         && cluster.pools.values().all(|pool| is_key_valid(cluster, pool, "role", findings))
 }
 
-fn check_role(cluster: &Cluster, pool: &Pool, findings: &mut ErrorLog) {
+fn check_role(cluster: &Cluster, pool: &Pool, findings: &ErrorLog) {
     let path = ["cluster", &cluster.name, "pool", &pool.name, "role"];
     if !is_key_valid(cluster, pool, "role", findings) {
         return;
@@ -81,7 +81,7 @@ fn check_role(cluster: &Cluster, pool: &Pool, findings: &mut ErrorLog) {
 }
 
 /// Checks the pool's memory against the minimum for its role, or against the lowest minimum if the role is invalid.
-fn check_memory(cluster: &Cluster, pool: &Pool, findings: &mut ErrorLog) {
+fn check_memory(cluster: &Cluster, pool: &Pool, findings: &ErrorLog) {
     let path = ["cluster", &cluster.name, "pool", &pool.name, "resources", "memory"];
     let is_engine_valid = findings.is_valid(&["cluster", &cluster.name, "engine"]);
     let is_role_valid = is_key_valid(cluster, pool, "role", findings);
@@ -125,7 +125,7 @@ fn has_control(engine: EngineKind) -> bool {
 }
 
 /// Checks that there is exactly one control pool, with an odd number of members.
-fn check_control(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_control(cluster: &Cluster, findings: &ErrorLog) {
     let pools = pools_with_role(cluster, Role::Control, findings);
     let Some(first) = pools.first() else {
         report_missing_pool(cluster, "control", "config", "stores its metadata", findings);
@@ -162,7 +162,7 @@ fn check_control(cluster: &Cluster, findings: &mut ErrorLog) {
 }
 
 /// Returns the pool that bootstraps the cluster. Reports an error if no pool or more than one pool qualifies.
-fn bootstrap_pool<'a>(cluster: &'a Cluster, findings: &mut ErrorLog) -> Option<&'a Pool> {
+fn bootstrap_pool<'a>(cluster: &'a Cluster, findings: &ErrorLog) -> Option<&'a Pool> {
     if !all_roles_valid(cluster, findings) {
         return None;
     }
@@ -214,7 +214,7 @@ fn two_mixed_pools_help(engine: EngineKind) -> String {
 }
 
 /// Checks that the pool that bootstraps the cluster has a pod for each metadata quorum member. `key` sets the quorum size.
-fn check_voter_count(cluster: &Cluster, key: &str, findings: &mut ErrorLog) {
+fn check_voter_count(cluster: &Cluster, key: &str, findings: &ErrorLog) {
     let Some(first) = bootstrap_pool(cluster, findings) else { return };
     let (voter, member) = (driver(cluster.engine).info().terms.voter, member_term(cluster));
     if cluster.voters > first.nodes && is_key_valid(cluster, first, "nodes", findings) {
@@ -231,7 +231,7 @@ fn check_voter_count(cluster: &Cluster, key: &str, findings: &mut ErrorLog) {
 }
 
 /// Checks that a cluster has at least one data-bearing node, and that no replication factor exceeds the number of those nodes.
-fn check_replication(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_replication(cluster: &Cluster, findings: &ErrorLog) {
     if !findings.is_reachable(&["cluster", &cluster.name, "pool"]) {
         return;
     }
@@ -323,7 +323,7 @@ fn report_missing_pool(
     role: &str,
     example: &str,
     purpose: &str,
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) {
     if !all_roles_valid(cluster, findings) {
         return;
@@ -340,7 +340,7 @@ fn report_missing_pool(
 const MODULE_MEMBERS_MAX: u64 = 10_000;
 
 /// Reports an error at the pool that takes the total number of pods in modules over [`MODULE_MEMBERS_MAX`].
-pub(super) fn check_module_total(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check_module_total(stack: &Stack, findings: &ErrorLog) {
     let is_in_module = |name: &str| {
         name.rsplit_once('.').is_some_and(|(module, _)| stack.modules.contains(module))
     };

@@ -8,7 +8,7 @@ use tsinfra_model::stack::nearest::nearest;
 use crate::diagnostics::StackError;
 use crate::findings::ErrorLog;
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     for (index, entry) in entries(stack) {
         if findings.is_valid(&["moved", &index.to_string()]) {
             let error = check_addresses(entry, index, findings)
@@ -161,7 +161,7 @@ fn key_path(address: &ResourceAddress) -> Vec<&str> {
 }
 
 /// Checks that each `[[moved]]` entry for a module leads from one old name to a declared module.
-pub(super) fn check_modules(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check_modules(stack: &Stack, findings: &ErrorLog) {
     for (position, entry) in stack.moved_modules.iter().enumerate() {
         if let Some(error) = check_module(stack, entry, &stack.moved_modules[..position], findings)
         {

@@ -10,30 +10,20 @@ use tsinfra_model::stack::{Cluster, POOL_NAME_MAX, Stack};
 
 use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
-use crate::names;
+use crate::names::{self, DNS_LABEL, SERVICE_LABEL, TextFormat};
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     for tier in stack.storage.keys() {
         check_tier(stack, tier, findings);
     }
     let mut in_use = NamesInUse::new();
     for name in stack.clusters.keys() {
         let path = ["cluster", name];
-        let span = findings.key_span(&path);
         let base_name = object_base_name(stack, name);
-        let rule = (names::service_label(&base_name), names::SERVICE_LABEL_HELP);
-        if !check_name("cluster", name, rule, span.clone(), findings) {
-            continue;
-        }
-        let resource = format!("cluster `{name}`");
-        if let Some((other, other_span)) = in_use.get(&base_name) {
-            findings.report_conflict(name_collision(
-                (&resource, span),
-                (other, other_span.clone()),
-                &base_name,
-            ));
-        } else {
-            in_use.insert(base_name, (resource, span));
+        if check_name("cluster", &path, &base_name, SERVICE_LABEL, findings) {
+            let owner =
+                NameOwner { resource: format!("cluster `{name}`"), span: findings.key_span(&path) };
+            reserve_name(&mut in_use, base_name, owner, findings);
         }
     }
     for cluster in stack.clusters.values() {
@@ -41,7 +31,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
         let span = findings.key_span(&["cluster", &cluster.name]);
         if in_use
             .get(&object_base_name(stack, &cluster.name))
-            .is_some_and(|(_, other_span)| *other_span != span)
+            .is_some_and(|owner| owner.span != span)
         {
             continue;
         }
@@ -57,31 +47,26 @@ fn object_base_name(stack: &Stack, name: &str) -> String {
     if is_in_module { object_name_for(name) } else { name.to_owned() }
 }
 
-/// Returns the error for two resources whose objects would have the same name.
-fn name_collision(
-    (resource, span): (&str, Range<usize>),
-    (other, other_span): (&str, Range<usize>),
-    name: &str,
-) -> StackError {
-    StackError::new(format!(
-        "{resource} and {other} would both create objects named {}",
-        quoted(name)
-    ))
-    .label(span, "name used again here")
-    .label(other_span, "first used here")
-    .help("a pool's objects are named `CLUSTER-POOL`. Rename one of the clusters or pools")
+/// Reserves an object name for `owner`, or reports that a different resource already uses the name.
+fn reserve_name(in_use: &mut NamesInUse, name: String, owner: NameOwner, findings: &ErrorLog) {
+    let Some(first) = in_use.get(&name) else {
+        in_use.insert(name, owner);
+        return;
+    };
+    let (resource, other) = (&owner.resource, &first.resource);
+    let message =
+        format!("{resource} and {other} would both create objects named {}", quoted(&name));
+    let error = StackError::new(message)
+        .label(owner.span, "name used again here")
+        .label(first.span.clone(), "first used here")
+        .help("a pool's objects are named `CLUSTER-POOL`. Rename one of the clusters or pools");
+    findings.report_conflict(error);
 }
 
-fn check_tier(stack: &Stack, tier: &str, findings: &mut ErrorLog) {
+fn check_tier(stack: &Stack, tier: &str, findings: &ErrorLog) {
     let span = findings.key_span(&["storage", tier]);
     let base_name = object_base_name(stack, tier);
-    if !check_name(
-        "storage tier",
-        tier,
-        (names::dns_label(&base_name), names::DNS_LABEL_HELP),
-        span.clone(),
-        findings,
-    ) {
+    if !check_name("storage tier", &["storage", tier], &base_name, DNS_LABEL, findings) {
         return;
     }
     let composed = class_name(&stack.name, &base_name);
@@ -97,20 +82,22 @@ fn check_tier(stack: &Stack, tier: &str, findings: &mut ErrorLog) {
     }
 }
 
-/// Maps each Kubernetes object name in use to a description of the cluster or pool that uses it, and that resource's span.
-type NamesInUse = BTreeMap<String, (String, Range<usize>)>;
+/// The owner of each Kubernetes object name that is in use.
+type NamesInUse = BTreeMap<String, NameOwner>;
 
-fn check_pools(stack: &Stack, cluster: &Cluster, in_use: &mut NamesInUse, findings: &mut ErrorLog) {
+/// The cluster or pool whose objects have a certain name.
+struct NameOwner {
+    /// A description, such as "cluster `history`".
+    resource: String,
+    span: Range<usize>,
+}
+
+fn check_pools(stack: &Stack, cluster: &Cluster, in_use: &mut NamesInUse, findings: &ErrorLog) {
     let base_name = object_base_name(stack, &cluster.name);
     for pool in cluster.pools.keys() {
-        let span = findings.key_span(&["cluster", &cluster.name, "pool", pool]);
-        if !check_name(
-            "pool",
-            pool,
-            (names::dns_label(pool), names::DNS_LABEL_HELP),
-            span.clone(),
-            findings,
-        ) {
+        let path = ["cluster", &cluster.name, "pool", pool];
+        let span = findings.key_span(&path);
+        if !check_name("pool", &path, pool, DNS_LABEL, findings) {
             continue;
         }
         let composed = stack.names.set_name(&base_name, pool);
@@ -137,32 +124,22 @@ fn check_pools(stack: &Stack, cluster: &Cluster, in_use: &mut NamesInUse, findin
             findings.report_conflict(error);
         }
         let resource = format!("pool `{pool}` of cluster `{}`", cluster.name);
-        if let Some((other, other_span)) = in_use.get(&composed) {
-            findings.report_conflict(name_collision(
-                (&resource, span),
-                (other, other_span.clone()),
-                &composed,
-            ));
-        } else {
-            in_use.insert(composed, (resource, span));
-        }
+        reserve_name(in_use, composed, NameOwner { resource, span }, findings);
     }
 }
 
-/// Returns whether a name passed validation, and reports the error if not.
+/// Returns whether the resource at `path` has a valid `base_name`, and reports the error if not.
 fn check_name(
     kind: &str,
-    name: &str,
-    (rule, help): (Result<(), String>, &str),
-    span: Range<usize>,
-    findings: &mut ErrorLog,
+    path: &[&str],
+    base_name: &str,
+    format: TextFormat<'_>,
+    findings: &ErrorLog,
 ) -> bool {
-    let Err(reason) = rule else {
-        return true;
-    };
-    let error = StackError::new(format!("invalid {kind} name {}: {reason}", quoted(name)))
-        .label(span, "invalid name")
-        .help(help);
-    findings.report_conflict(error);
+    let Err(reason) = (format.check)(base_name) else { return true };
+    let name = quoted(path.last().unwrap_or(&""));
+    let error = StackError::new(format!("invalid {kind} name {name}: {reason}"));
+    findings
+        .report_conflict(error.label(findings.key_span(path), "invalid name").help(format.help));
     false
 }

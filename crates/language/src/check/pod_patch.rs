@@ -69,7 +69,7 @@ const GENERATED_FILES: [&str; 3] =
 /// The directory on the data volume that holds user-installed plug-ins, and no data.
 const PLUG_INS: &str = "ext";
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     for cluster in stack.clusters.values() {
         let is_patched = cluster.pools.values().any(|pool| !pool.pod.patch.layers.is_empty());
         let is_valid = |pool: &&Pool| {
@@ -82,7 +82,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
     }
 }
 
-fn check_cluster(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_cluster(cluster: &Cluster, findings: &ErrorLog) {
     let workloads: Vec<Workload> =
         cluster.pools.values().map(|pool| workload(cluster, pool)).collect();
     let database_containers = workloads.iter().map(|workload| workload.container).collect();
@@ -230,7 +230,7 @@ impl PatchCheck<'_> {
             return self.report(name_place, message, help);
         } else if let Err(reason) = names::dns_label(name) {
             let message = format!("invalid container name {}: {reason}", quoted(name));
-            return self.report(name_place, message, names::DNS_LABEL_HELP);
+            return self.report(name_place, message, names::DNS_LABEL.help);
         } else {
             self.check_sidecar(place, container);
         }

@@ -9,7 +9,7 @@ use crate::diagnostics::StackError;
 use crate::findings::ErrorLog;
 
 /// Rejects a non-root `user` if the vendor's image needs root. Skips custom images, whose requirements are unknown.
-pub(super) fn check_users(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check_users(stack: &Stack, findings: &ErrorLog) {
     let is_root_only = |cluster: &&Cluster| {
         driver(cluster.engine).info().image_needs_root && cluster.image.repository.is_none()
     };
@@ -43,7 +43,7 @@ const CERTIFICATES_SUFFIX: &str = "-certificates";
 
 /// Checks that each generated Secret belongs to one cluster, because the Secret is deleted with
 /// that cluster.
-pub(super) fn check_passwords(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check_passwords(stack: &Stack, findings: &ErrorLog) {
     let mut users: BTreeMap<&str, &Cluster> = BTreeMap::new();
     for cluster in stack.clusters.values() {
         let Some(secret) = cluster.credentials.as_deref() else { continue };
@@ -51,7 +51,9 @@ pub(super) fn check_passwords(stack: &Stack, findings: &mut ErrorLog) {
             findings.value_span(&["cluster", &cluster.name, "credentials", "secret"])
         };
         let first = users.insert(secret, cluster);
-        let error = match first.filter(|first| first.generates_password || cluster.generates_password) {
+        let is_generated =
+            |first: &&Cluster| first.generates_password || cluster.generates_password;
+        let error = match first.filter(is_generated) {
             Some(first) => StackError::new(format!(
                 "clusters `{}` and `{}` share the generated Secret `{secret}`",
                 first.name, cluster.name

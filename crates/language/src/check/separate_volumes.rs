@@ -9,7 +9,7 @@ use super::volumes::TierUse;
 use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     for tier_use in TierUse::all(stack).filter(|tier_use| tier_use.content != VolumeContent::Data) {
         if findings.is_valid(&tier_use.volume_path()) {
             check_engine_support(&tier_use, findings);
@@ -19,7 +19,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
 }
 
 /// Checks that the engine supports an extra volume, such as a WAL volume, given the pool's role and settings.
-fn check_engine_support(tier_use: &TierUse<'_>, findings: &mut ErrorLog) {
+fn check_engine_support(tier_use: &TierUse<'_>, findings: &ErrorLog) {
     let TierUse { cluster, pool, content, .. } = tier_use;
     let cluster_settings = ["cluster", &cluster.name, cluster.engine.as_str(), "settings"];
     let is_valid = |key| findings.is_valid(&tier_use.pool_key_path(key));
@@ -40,7 +40,7 @@ fn check_engine_support(tier_use: &TierUse<'_>, findings: &mut ErrorLog) {
 
 /// Checks that a member's volumes are all local or all CSI, and have the same reclaim policy. One volume is useless
 /// without the others.
-fn check_same_lifecycle(stack: &Stack, tier_use: &TierUse<'_>, findings: &mut ErrorLog) {
+fn check_same_lifecycle(stack: &Stack, tier_use: &TierUse<'_>, findings: &ErrorLog) {
     let data_use = tier_use.data_volume();
     let tier = |tier_use: &TierUse<'_>| stack.storage.get(&tier_use.storage.tier);
     let (Some(data), Some(separate)) = (tier(&data_use), tier(tier_use)) else { return };

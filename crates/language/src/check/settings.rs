@@ -14,7 +14,7 @@ use crate::findings::ErrorLog;
 /// The maximum length of a database setting's value, in bytes. All of a pod's settings must fit in its manifest.
 const VALUE_BYTES_MAX: usize = 4096;
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     let mut by_engine = BTreeMap::new();
     for cluster in stack.clusters.values() {
         let engine = cluster.engine.as_str();
@@ -52,7 +52,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
 
 /// Rejects options that cannot work if tsinfra runs SQL through the database's CLI inside a pod. `connect` bypasses the pods, and
 /// TLS is rejected because it is unknown how the CLI presents a certificate.
-fn check_commands(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_commands(cluster: &Cluster, findings: &ErrorLog) {
     let (engine, title) = (driver(cluster.engine), cluster.engine.title());
     let engine_path = ["cluster", &cluster.name, cluster.engine.as_str()];
     if let Some(key) = engine.info().insecure_key.filter(|_| !engine.info().supports_certificates)
@@ -77,7 +77,7 @@ fn check_commands(cluster: &Cluster, findings: &mut ErrorLog) {
 
 /// Rejects `credentials` if the engine uses client certificates or no authentication, because the database then never checks a
 /// password.
-fn check_certificates(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_certificates(cluster: &Cluster, findings: &ErrorLog) {
     if driver(cluster.engine).info().insecure_key.is_none() || cluster.credentials.is_none() {
         return;
     }
@@ -100,7 +100,7 @@ fn check_certificates(cluster: &Cluster, findings: &mut ErrorLog) {
 }
 
 /// Rejects `durability` if the engine does not support that key, or if a database setting contradicts its value.
-fn check_durability(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_durability(cluster: &Cluster, findings: &ErrorLog) {
     let Some(declared) = cluster.durability else { return };
     let path = ["cluster", &cluster.name, "durability"];
     let info = driver(cluster.engine).info();
@@ -129,7 +129,7 @@ fn check_durability(cluster: &Cluster, findings: &mut ErrorLog) {
 }
 
 /// Rejects `migration_speed` if the engine cannot limit migrations.
-fn check_migration_speed(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_migration_speed(cluster: &Cluster, findings: &ErrorLog) {
     let is_supported = driver(cluster.engine).limit_migration(&cluster.settings, None).is_some();
     if cluster.migration_speed.is_some() && !is_supported {
         let path = ["cluster", &cluster.name, "migration_speed"];
@@ -150,7 +150,7 @@ fn check_secrets(
     known: &KnownSettings,
     secrets: &BTreeMap<String, SecretKey>,
     path: &[&str],
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) {
     let engine = driver(cluster.engine);
     let mut others = BTreeMap::new();
@@ -180,7 +180,7 @@ fn check_settings(
     known: &KnownSettings,
     settings: &BTreeMap<String, String>,
     path: &[&str],
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) {
     let reserved = driver(cluster.engine).info().reserved_settings;
     for (name, value) in settings {
@@ -225,7 +225,7 @@ fn check_settings(
 }
 
 /// Rejects setting values that are too long or contain newlines or other control characters, regardless of the engine.
-fn check_values(settings: &BTreeMap<String, String>, path: &[&str], findings: &mut ErrorLog) {
+fn check_values(settings: &BTreeMap<String, String>, path: &[&str], findings: &ErrorLog) {
     for (name, value) in settings {
         let mut path = path.to_vec();
         path.push(name);
@@ -252,7 +252,7 @@ fn invalid_value_reason(value: &str) -> Option<&'static str> {
 }
 
 /// Rejects `metrics` if a setting prevents Prometheus from scraping the members.
-pub(super) fn check_metrics(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check_metrics(stack: &Stack, findings: &ErrorLog) {
     for cluster in stack.clusters.values().filter(|cluster| cluster.metrics.is_some()) {
         let Some(why) = cluster.pools.values().find_map(|pool| cluster.exporter(pool).err()) else {
             continue;

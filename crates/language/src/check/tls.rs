@@ -9,7 +9,7 @@ use tsinfra_model::stack::{Cluster, Stack};
 use crate::diagnostics::StackError;
 use crate::findings::ErrorLog;
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     let generated: BTreeSet<String> =
         stack.clusters.keys().map(|name| certificate_secret_name(name)).collect();
     for cluster in stack.clusters.values().filter(|cluster| cluster.tls.is_some()) {
@@ -54,7 +54,7 @@ fn problem(cluster: &Cluster, generated: &BTreeSet<String>) -> Option<(String, S
 }
 
 /// Rejects the settings that `tls` controls. Without `tls`, a stack may set them itself.
-fn check_settings(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_settings(cluster: &Cluster, findings: &ErrorLog) {
     let own = vec!["cluster", &cluster.name, cluster.engine.as_str(), "settings"];
     let pools =
         cluster.pools.keys().map(|pool| vec!["cluster", &cluster.name, "pool", pool, "settings"]);

@@ -13,7 +13,7 @@ const STACK_NAME_MAX: usize = 44;
 /// The largest stack that a CronJob stores, in bytes of JSON. Compressed, it must fit in 256 KiB of annotations.
 const STORED_BYTES_MAX: usize = 1024 * 1024;
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     for backup in stack.backups.values() {
         let path = |key| ["backup", backup.name.as_str(), key];
         if backup.schedule.is_some() {
@@ -75,14 +75,14 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
     }
 }
 
-fn report(path: &[&str], message: &str, help: &str, findings: &mut ErrorLog) {
+fn report(path: &[&str], message: &str, help: &str, findings: &ErrorLog) {
     findings.report_conflict(
         StackError::new(message).label(findings.key_span(path), "cannot take effect").help(help),
     );
 }
 
 /// Reports the key at `path` unless unattended runs may do `repair`.
-fn require(stack: &Stack, repair: Repair, path: &[&str], findings: &mut ErrorLog) {
+fn require(stack: &Stack, repair: Repair, path: &[&str], findings: &ErrorLog) {
     let key = path.last().copied().unwrap_or_default();
     match &stack.unattended {
         None if findings.is_reachable(&["unattended"]) => {
@@ -106,7 +106,7 @@ fn require(stack: &Stack, repair: Repair, path: &[&str], findings: &mut ErrorLog
     }
 }
 
-fn check_max_size(stack: &Stack, storage: &Storage, path: &[&str], findings: &mut ErrorLog) {
+fn check_max_size(stack: &Stack, storage: &Storage, path: &[&str], findings: &ErrorLog) {
     if storage.max_size < Some(storage.size) {
         report(
             path,

@@ -15,7 +15,7 @@ use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
 
 /// Checks that storage tiers do not overlap, and that each pool's tier is declared and has enough large volumes.
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     let uses = uses_by_tier(stack, findings);
     check_tiers_declared(stack, findings);
     check_directory_overlap(stack, findings);
@@ -101,7 +101,7 @@ fn uses_by_tier<'a>(stack: &'a Stack, findings: &ErrorLog) -> BTreeMap<&'a str, 
     uses
 }
 
-fn check_tiers_declared(stack: &Stack, findings: &mut ErrorLog) {
+fn check_tiers_declared(stack: &Stack, findings: &ErrorLog) {
     if !findings.is_reachable(&["storage"]) {
         return;
     }
@@ -134,7 +134,7 @@ fn check_tiers_declared(stack: &Stack, findings: &mut ErrorLog) {
 const NAMES_MAX: usize = 20;
 
 /// Checks that no two volumes on a node have the same or nested directories.
-fn check_directory_overlap(stack: &Stack, findings: &mut ErrorLog) {
+fn check_directory_overlap(stack: &Stack, findings: &ErrorLog) {
     let mut seen: BTreeMap<&str, Vec<VolumeEntry<'_>>> = BTreeMap::new();
     for (name, tier) in &stack.storage {
         let TierKind::Local(volumes) = &tier.kind else {
@@ -171,7 +171,7 @@ fn report_overlap(
     earlier: &VolumeEntry<'_>,
     current: &VolumeEntry<'_>,
     node: &str,
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) {
     let entry_span = |one: &VolumeEntry<'_>| volume_span(one.tier, one.index, findings);
     let (path, node) = (quoted(current.path), quoted(node));
@@ -193,7 +193,7 @@ fn report_overlap(
 }
 
 /// Checks that no two tiers use the same path on the same nodes, which would assign each directory twice.
-fn check_pattern_overlap(stack: &Stack, findings: &mut ErrorLog) {
+fn check_pattern_overlap(stack: &Stack, findings: &ErrorLog) {
     let mut seen = BTreeMap::new();
     for (name, tier) in &stack.storage {
         let TierKind::LocalOnNodes { labels, path, .. } = &tier.kind else {
@@ -215,7 +215,7 @@ fn check_pattern_overlap(stack: &Stack, findings: &mut ErrorLog) {
 }
 
 /// Checks that every local volume is inside one of the stack's allowed `paths`, if that key is set.
-fn check_allowed_paths(stack: &Stack, findings: &mut ErrorLog) {
+fn check_allowed_paths(stack: &Stack, findings: &ErrorLog) {
     if stack.paths.is_empty() || !findings.is_valid(&["stack", "paths"]) {
         return;
     }
@@ -238,7 +238,7 @@ fn check_allowed_paths(stack: &Stack, findings: &mut ErrorLog) {
 
 /// Requires `paths` if a tier creates or wipes directories. Otherwise a typo could create or wipe any directory, as
 /// root.
-fn check_paths_required(stack: &Stack, findings: &mut ErrorLog) {
+fn check_paths_required(stack: &Stack, findings: &ErrorLog) {
     if !stack.paths.is_empty() || !findings.is_valid(&["stack", "paths"]) {
         return;
     }
@@ -269,7 +269,7 @@ fn check_paths_required(stack: &Stack, findings: &mut ErrorLog) {
     }
 }
 
-fn check_path_allowed(stack: &Stack, path: &str, key_path: &[&str], findings: &mut ErrorLog) {
+fn check_path_allowed(stack: &Stack, path: &str, key_path: &[&str], findings: &ErrorLog) {
     if !findings.is_valid(key_path) || stack.paths.iter().any(|outer| is_within(outer, path)) {
         return;
     }
@@ -289,7 +289,7 @@ fn check_volume_count(
     uses: &[TierUse<'_>],
     tier: &str,
     volumes: &[LocalVolume],
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) {
     let requested: usize = uses.iter().map(TierUse::nodes).sum();
     if requested > volumes.len() {
@@ -328,7 +328,7 @@ fn report_too_few(
     volumes: usize,
     requested: usize,
     uses: &[TierUse<'_>],
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) {
     let available = count(volumes, "volume", "volumes");
     let has_separate_volumes = uses.iter().any(|tier_use| tier_use.content != VolumeContent::Data);
@@ -375,7 +375,7 @@ fn report_too_few(
 /// The most pools that a "too few volumes" error points at. The totals in the error message still count all pools.
 const LABELS_MAX: usize = 4;
 
-fn check_capacity(uses: &[TierUse<'_>], tier: &str, capacity: Quantity, findings: &mut ErrorLog) {
+fn check_capacity(uses: &[TierUse<'_>], tier: &str, capacity: Quantity, findings: &ErrorLog) {
     for tier_use in uses {
         if tier_use.size() > capacity {
             let name = quoted(tier);

@@ -18,7 +18,7 @@ pub(super) const RESTORE: Key = Key::new(
 .example("{ from = \"backup.nightly\" }");
 
 /// The most backups that one period keeps.
-pub(crate) const KEEP_MAX: i64 = 1000;
+const KEEP_MAX: i64 = 1000;
 
 const REPOSITORY: Key = Key::new(
     "repository",
@@ -26,7 +26,8 @@ const REPOSITORY: Key = Key::new(
     "The restic repository: `s3:URL`, `gs:BUCKET:/PATH`, `azure:CONTAINER:/PATH` or `rest:URL`. \
      For a PVC in the stack's namespace, use `{ claim = \"NAME\" }`.",
 )
-.example("\"s3:https://s3.plant.example/backups\"");
+.example("\"s3:https://s3.plant.example/backups\"")
+.error_example("\"s3:https://HOST/BUCKET\"");
 
 const SECRET: Key = Key::new(
     "secret",
@@ -34,7 +35,8 @@ const SECRET: Key = Key::new(
     "The name of the Secret with `RESTIC_PASSWORD` and the store's keys, such as \
      `AWS_ACCESS_KEY_ID`. Each key of the Secret becomes an environment variable of restic.",
 )
-.example("\"backup-login\"");
+.example("\"backup-login\"")
+.if_missing("`secret = \"NAME\"`, the name of a Secret with the key `RESTIC_PASSWORD`");
 
 const OPTIONS: Key =
     Key::new("options", ValueType::Pairs, "The extended options (`-o`) of restic.")
@@ -50,9 +52,10 @@ const IMAGE: Key = Key::new(
 
 pub(crate) const CLAIM_KEYS: [Key; 1] =
     [Key::new("claim", ValueType::Text, "The name of the PVC that holds the repository.")
-        .required()];
+        .required()
+        .error_example("\"backups\"")];
 
-pub(crate) const KEYS: [Key; 11] = [
+const KEYS: [Key; 11] = [
     Key::new("cluster", ValueType::Text, "The name of the cluster to back up.")
         .required()
         .example("\"history\""),
@@ -120,7 +123,7 @@ pub(crate) const KEEP_KEYS: [Key; 6] = [
     keep("yearly", "The number of years for which to keep the last backup of the year."),
 ];
 
-pub(crate) const RESTORE_KEYS: [Key; 6] = [
+const RESTORE_KEYS: [Key; 6] = [
     Key::new(
         "from",
         ValueType::Text,

@@ -1,10 +1,10 @@
 //! The keys of `[cluster.NAME]` and its nested tables.
 
 use db_engine::cluster::{ClientProtocol, Durability, EngineKind};
-use tsinfra_model::stack::Spread;
 use tsinfra_model::stack::network::Discovery;
+use tsinfra_model::stack::{ExposeKind, Spread};
 
-use super::key::{Key, ValueType};
+use super::key::{Key, ValueType, words};
 use super::{engine, pod, pool};
 
 pub(super) const CLUSTER: Key = Key::new(
@@ -14,7 +14,7 @@ pub(super) const CLUSTER: Key = Key::new(
      one database pod and its volumes.",
 );
 
-pub(crate) fn cluster() -> Vec<Key> {
+fn cluster() -> Vec<Key> {
     let engine_tables = EngineKind::ALL.map(engine::table);
     COMMON_KEYS
         .into_iter()
@@ -129,7 +129,7 @@ const NESTED_TABLES: [Key; 2] = [
     .example("{ kind = \"node-port\" }"),
 ];
 
-pub(crate) const IMAGE: [Key; 4] = [
+const IMAGE: [Key; 4] = [
     Key::new(
         "repository",
         ValueType::Text,
@@ -159,24 +159,30 @@ pub(crate) const IMAGE: [Key; 4] = [
     .example("[\"registry-login\"]"),
 ];
 
-pub(crate) const CREDENTIALS: [Key; 2] = [Key::new(
-    "secret",
-    ValueType::Text,
-    "The name of a Secret with the keys `user` and `password`. The credentials themselves never \
-     appear in the stack.",
-)
-.required()
-.example("\"history-root\""),
-Key::new(
-    "generate",
-    ValueType::Bool,
-    "If `true`, tsinfra creates the Secret with a random password, unless the Secret exists. tsinfra never changes the \
-     Secret, and deletes it only together with the cluster's data.",
-)
-.default("`false`")
-.example("true")];
+const CREDENTIALS: [Key; 2] = [
+    Key::new(
+        "secret",
+        ValueType::Text,
+        "The name of a Secret with the keys `user` and `password`. The credentials themselves \
+         never appear in the stack.",
+    )
+    .required()
+    .example("\"history-root\"")
+    .if_missing(
+        "`secret = \"NAME\"`, the name of a Secret with the keys `user` and `password`. Never put \
+         the credentials in the stack itself",
+    ),
+    Key::new(
+        "generate",
+        ValueType::Bool,
+        "If `true`, tsinfra creates the Secret with a random password, unless the Secret exists. \
+         tsinfra never changes the Secret, and deletes it only together with the cluster's data.",
+    )
+    .default("`false`")
+    .example("true"),
+];
 
-pub(crate) const CONNECT: [Key; 1] = [Key::new(
+const CONNECT: [Key; 1] = [Key::new(
     "url",
     ValueType::Text,
     "The URL at which tsinfra connects to the database. For IoTDB and TDengine, this is the REST \
@@ -185,10 +191,16 @@ pub(crate) const CONNECT: [Key; 1] = [Key::new(
 .required()
 .example("\"http://power.plant.local:6041\"")];
 
-pub(crate) const EXPOSE: [Key; 4] = [
+pub(crate) const SERVICE_KINDS: [(&str, ExposeKind); 3] = [
+    ("cluster-ip", ExposeKind::ClusterIp),
+    ("node-port", ExposeKind::NodePort(None)),
+    ("load-balancer", ExposeKind::LoadBalancer),
+];
+
+const EXPOSE: [Key; 4] = [
     Key::new(
         "kind",
-        ValueType::Keyword(|| vec!["cluster-ip", "node-port", "load-balancer"]),
+        ValueType::Keyword(|| words(&SERVICE_KINDS)),
         "The type of the client Service. `cluster-ip` is reachable only inside Kubernetes, \
          `node-port` opens a port on every Kubernetes node, and `load-balancer` requests a load \
          balancer from the platform.",
@@ -238,7 +250,7 @@ const NETWORK_TABLES: [Key; 2] = [
     .example("{ clients = [{ namespace = \"ingest\" }] }"),
 ];
 
-pub(crate) const METRICS: [Key; 2] = [
+const METRICS: [Key; 2] = [
     Key::new(
         "discovery",
         ValueType::Keyword(|| Discovery::ALL.map(Discovery::as_str).into()),
@@ -258,7 +270,7 @@ pub(crate) const METRICS: [Key; 2] = [
 
 const SOURCES: ValueType = ValueType::List(&ValueType::Table(|| SOURCE.into()));
 
-pub(crate) const NETWORK_POLICY: [Key; 2] = [
+const NETWORK_POLICY: [Key; 2] = [
     Key::new("clients", SOURCES, "The sources that may connect to the client ports.")
         .default("none")
         .example("[{ namespace = \"ingest\" }, { cidr = \"10.20.0.0/16\" }]"),
@@ -267,7 +279,7 @@ pub(crate) const NETWORK_POLICY: [Key; 2] = [
         .example("[{ namespace = \"monitoring\" }]"),
 ];
 
-pub(crate) const SOURCE: [Key; 4] = [
+const SOURCE: [Key; 4] = [
     Key::new("namespace", ValueType::Text, "The namespace whose pods may connect.")
         .default("the stack's namespace")
         .example("\"ingest\""),
@@ -302,7 +314,7 @@ const TLS: Key = Key::new(
 .default("no TLS for IoTDB; generated certificates for KaiwuDB")
 .example("{ generate = true, names = [\"tsdb.plant.example\"] }");
 
-pub(crate) const TLS_KEYS: [Key; 3] = [
+const TLS_KEYS: [Key; 3] = [
     Key::new(
         "generate",
         ValueType::Bool,

@@ -14,9 +14,11 @@ pub(crate) const DIALECT: &str = "dialect";
 
 pub(crate) const SECRET_KEY: [Key; 2] = [
     Key::new("secret", ValueType::Text, "The name of a Secret in the stack's namespace.")
-        .required(),
+        .required()
+        .if_missing("`secret = \"NAME\"`, the name of a Kubernetes Secret"),
     Key::new("key", ValueType::Text, "The key in the Secret that holds the value of the setting.")
-        .required(),
+        .required()
+        .if_missing("`key = \"KEY\"`, a key in that Secret"),
 ];
 
 pub(super) fn engine_names() -> Vec<&'static str> {

@@ -11,7 +11,7 @@ pub(super) const CLUSTER_TABLE: Key = Key::new(
 )
 .example("{ cluster_id = \"5763412\" }");
 
-pub(crate) const CLUSTER: [Key; 4] = [
+const CLUSTER: [Key; 4] = [
     Key::new("cluster_id", ValueType::Text, "The ID that the database must report when `apply` takes the cluster over.")
         .default("any ID")
         .example("\"5763412\""),
@@ -34,16 +34,15 @@ pub(crate) const CLUSTER: [Key; 4] = [
     .example("{ legacy = { spec = { selector = { app = \"datanode\" }, ports = [{ port = 6667, protocol = \"TCP\" }] } } }"),
 ];
 
-pub(crate) const SERVICE: [Key; 2] = [
+const SERVICE: [Key; 2] = [
     Key::new(
         "spec",
         ValueType::Pairs,
         "The Service's `spec`, with the Kubernetes field names. Use numbers for `targetPort`.",
     )
     .required()
-    .example(
-        "{ selector = { app = \"datanode\" }, ports = [{ port = 6667, protocol = \"TCP\" }] }",
-    ),
+    .example("{ selector = { app = \"datanode\" }, ports = [{ port = 6667, protocol = \"TCP\" }] }")
+    .error_example("{ selector = { ... }, ports = [...] }"),
     Key::new("annotations", ValueType::Pairs, "The Service's annotations.")
         .example("{ contact = \"plant-oncall\" }"),
 ];
@@ -56,7 +55,7 @@ pub(super) const POOL_TABLE: Key = Key::new(
 )
 .example("{ stateful_set = \"datanode\", domain = \"datanode-svc.tsdb\", selector = { app = \"datanode\" } }");
 
-pub(crate) const POOL: [Key; 5] = [
+const POOL: [Key; 5] = [
     Key::new("stateful_set", ValueType::Text, "The name of the pool's StatefulSet.").required().example("\"datanode\""),
     Key::new(
         "domain",

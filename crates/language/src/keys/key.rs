@@ -15,6 +15,10 @@ pub struct Key {
     pub example: &'static str,
     /// The only engine that supports the key, or `None` for all engines.
     pub engine: Option<EngineKind>,
+    /// The example value in error messages, in TOML.
+    pub(crate) error_example: &'static str,
+    /// What to add if the key is missing, or empty to suggest the key with its `error_example`.
+    pub(crate) if_missing: &'static str,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +54,9 @@ pub enum ValueType {
 }
 
 impl Key {
+    /// The definition of a value whose key the language does not declare, such as a label.
+    pub(crate) const UNDECLARED: Self = Self::new("", ValueType::Any, "");
+
     /// Creates an optional key.
     pub(crate) const fn new(
         name: &'static str,
@@ -64,6 +71,8 @@ impl Key {
             default: "",
             example: "",
             engine: None,
+            error_example: "",
+            if_missing: "",
         }
     }
 
@@ -79,7 +88,28 @@ impl Key {
 
     pub(crate) const fn example(mut self, example: &'static str) -> Self {
         self.example = example;
+        self.error_example(example)
+    }
+
+    /// Sets a different example for error messages than for the manual. Call it after `example`.
+    pub(crate) const fn error_example(mut self, example: &'static str) -> Self {
+        self.error_example = example;
         self
+    }
+
+    pub(crate) const fn if_missing(mut self, addition: &'static str) -> Self {
+        self.if_missing = addition;
+        self
+    }
+
+    /// Returns the definition of each item of a list, or of each entry of a table of names.
+    pub(crate) fn item(self) -> Self {
+        let value_type = match self.value_type {
+            ValueType::Named(_, keys) | ValueType::Tables(keys) => ValueType::Table(keys),
+            ValueType::List(item_type) => *item_type,
+            _ => ValueType::Any,
+        };
+        Self { value_type, ..self }
     }
 
     /// Documents the key as specific to one engine, in the manual and the schema. `stack/check` rejects it for other
@@ -102,4 +132,9 @@ impl ValueType {
             _ => None,
         }
     }
+}
+
+/// Returns the keywords of a table that pairs each keyword with its meaning.
+pub(super) fn words<T>(choices: &[(&'static str, T)]) -> Vec<&'static str> {
+    choices.iter().map(|(word, _)| *word).collect()
 }

@@ -1,15 +1,15 @@
 //! The keys of `[inputs]`, `[module.NAME]` and `[outputs]`.
 
-use super::key::{Key, ValueType};
+use super::key::{Key, ValueType, words};
 
-pub(super) const INPUTS: Key = Key::new(
+pub(crate) const INPUTS: Key = Key::new(
     "inputs",
     ValueType::Named("INPUT", || INPUT.into()),
     "Declares an input variable. A stack gets the value from `--set`, an `--inputs` file or an environment variable. A \
      module gets the value from the stack or module that calls it.",
 );
 
-pub(super) const MODULE: Key = Key::new(
+pub(crate) const MODULE: Key = Key::new(
     "module",
     ValueType::Named("NAME", || CALL.into()),
     "Calls a module: a reusable part of a stack that has its own directory and takes inputs.",
@@ -22,15 +22,37 @@ pub(super) const OUTPUTS: Key = Key::new(
      output can contain the address of one of the module's clusters, as `${cluster.NAME.address}`.",
 );
 
-pub(crate) const INPUT: [Key; 7] = [
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum InputType {
+    Text,
+    Integer,
+    Bool,
+    Quantity,
+    Duration,
+    List,
+    Table,
+}
+
+pub(crate) const INPUT_TYPES: [(&str, InputType); 7] = [
+    ("string", InputType::Text),
+    ("integer", InputType::Integer),
+    ("bool", InputType::Bool),
+    ("quantity", InputType::Quantity),
+    ("duration", InputType::Duration),
+    ("list", InputType::List),
+    ("table", InputType::Table),
+];
+
+const INPUT: [Key; 7] = [
     Key::new(
         "type",
-        ValueType::Keyword(|| vec!["string", "integer", "bool", "quantity", "duration", "list", "table"]),
+        ValueType::Keyword(|| words(&INPUT_TYPES)),
         "The type of the input. A `quantity` is a value such as `200Gi`, and a `duration` is a \
          value such as `15m`.",
     )
     .required()
-    .example("\"integer\""),
+    .example("\"integer\"")
+    .error_example("\"string\""),
     Key::new(
         "default",
         ValueType::Any,
@@ -65,7 +87,7 @@ pub(crate) const INPUT: [Key; 7] = [
     .example("\"the number of DataNodes\""),
 ];
 
-pub(crate) const CALL: [Key; 3] = [
+const CALL: [Key; 3] = [
     Key::new(
         "source",
         ValueType::Text,
@@ -73,7 +95,11 @@ pub(crate) const CALL: [Key; 3] = [
          file), `oci://REGISTRY/NAME:TAG`, or `git::URL//DIRECTORY?ref=TAG`.",
     )
     .required()
-    .example("\"../modules/iotdb-ha\""),
+    .example("\"../modules/iotdb-ha\"")
+    .if_missing(
+        "`source = \"../modules/iotdb-ha\"`, the directory that contains the \
+         module's `module.toml`",
+    ),
     Key::new("inputs", ValueType::Pairs, "The values of the module's inputs.")
         .example("{ nodes = 5, tier = \"${storage.ssd}\" }"),
     Key::new(

@@ -3,7 +3,7 @@
 use super::key::{Key, ValueType};
 
 /// The largest user or group ID that Kubernetes accepts.
-pub(crate) const ID_MAX: i64 = i32::MAX as i64;
+const ID_MAX: i64 = i32::MAX as i64;
 
 /// The keyword for a user ID that the platform assigns.
 pub(crate) const PLATFORM: &str = "platform";
@@ -89,7 +89,7 @@ pub(crate) const POD: [Key; 10] = [
     .example("{ spec.containers = [{ name = \"datanode\", env = [{ name = \"EXTRA\", value = \"1\" }] }] }"),
 ];
 
-pub(crate) const TOLERATION: [Key; 5] = [
+const TOLERATION: [Key; 5] = [
     Key::new("key", ValueType::Text, "The taint key that the toleration matches.")
         .default("all keys, if `operator = \"Exists\"`")
         .example("\"dedicated\""),

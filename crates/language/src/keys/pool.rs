@@ -33,7 +33,8 @@ pub(crate) const POOL: [Key; 10] = [
         "The storage tier and size of each member's PVC.",
     )
     .required()
-    .example("{ tier = \"ssd\", size = \"200Gi\" }"),
+    .example("{ tier = \"ssd\", size = \"200Gi\" }")
+    .error_example("{ tier = \"ssd\", size = \"100Gi\" }"),
     Key::new(
         "resources",
         ValueType::Table(|| RESOURCES.into()),
@@ -82,12 +83,13 @@ pub(crate) const POOL: [Key; 10] = [
         "The timeout for one member to start and become ready, for example in a rolling restart. \
          The timeout of a step is this value multiplied by the number of members.",
     )
+    // Long enough for a first start that includes an image pull.
     .default("`15m`")
     .example("\"30m\""),
     super::inherited::POOL_TABLE,
 ];
 
-pub(crate) const STORAGE: [Key; 5] = [
+const STORAGE: [Key; 5] = [
     VOLUME[0],
     VOLUME[1],
     VOLUME[2],
@@ -106,7 +108,7 @@ pub(crate) const STORAGE: [Key; 5] = [
     .example("{ tier = \"ssd\", size = \"10Gi\" }"),
 ];
 
-pub(crate) const VOLUME: [Key; 3] = [
+const VOLUME: [Key; 3] = [
     Key::new(
         "tier",
         ValueType::Text,
@@ -122,7 +124,8 @@ pub(crate) const VOLUME: [Key; 3] = [
          StorageClass must allow. A volume cannot shrink.",
     )
     .required()
-    .example("\"200Gi\""),
+    .example("\"200Gi\"")
+    .error_example("\"100Gi\""),
     Key::new(
         "max_size",
         ValueType::Bytes,
@@ -133,10 +136,11 @@ pub(crate) const VOLUME: [Key; 3] = [
     .example("\"1Ti\""),
 ];
 
-pub(crate) const RESOURCES: [Key; 5] = [
+const RESOURCES: [Key; 5] = [
     Key::new("cpu", ValueType::Cpus, "The CPU request and limit of each member.").example("\"4\""),
     Key::new("memory", ValueType::Bytes, "The memory request and limit of each member.")
-        .example("\"16Gi\""),
+        .example("\"16Gi\"")
+        .error_example("\"4Gi\""),
     Key::new(
         "ephemeral_storage",
         ValueType::Bytes,
@@ -160,29 +164,34 @@ pub(crate) const RESOURCES: [Key; 5] = [
     .example("{ cpu = \"6\", memory = \"12Gi\" }"),
 ];
 
-pub(crate) const REQUESTS: [Key; 3] = [
+const REQUESTS: [Key; 3] = [
     Key::new("cpu", ValueType::Cpus, "The CPU request of each member.").example("\"2\""),
-    Key::new("memory", ValueType::Bytes, "The memory request of each member.").example("\"6Gi\""),
+    Key::new("memory", ValueType::Bytes, "The memory request of each member.")
+        .example("\"6Gi\"")
+        .error_example("\"4Gi\""),
     Key::new(
         "ephemeral_storage",
         ValueType::Bytes,
         "The ephemeral storage request of each member.",
     )
-    .example("\"2Gi\""),
+    .example("\"2Gi\"")
+    .error_example("\"4Gi\""),
 ];
 
-pub(crate) const LIMITS: [Key; 3] = [
+const LIMITS: [Key; 3] = [
     Key::new("cpu", ValueType::Cpus, "The CPU limit of each member.")
         .default("no limit, if `requests.cpu` is set")
         .example("\"6\""),
     Key::new("memory", ValueType::Bytes, "The most memory that each member may use.")
         .default("`requests.memory`")
-        .example("\"12Gi\""),
+        .example("\"12Gi\"")
+        .error_example("\"4Gi\""),
     Key::new(
         "ephemeral_storage",
         ValueType::Bytes,
         "The ephemeral storage limit of each member. The kubelet evicts a pod whose logs and temporary files exceed it.",
     )
     .default("no limit")
-    .example("\"10Gi\""),
+    .example("\"10Gi\"")
+    .error_example("\"4Gi\""),
 ];

@@ -1,9 +1,25 @@
 //! The keys of `[storage.TIER]`.
 
-use super::key::{Key, ValueType};
+use tsinfra_model::stack::{PrepareMode, Reclaim, Recycle, VolumeBindingMode};
+
+use super::key::{Key, ValueType, words};
 
 /// The maximum number of a tier's volumes on one node. A higher number is probably a typo.
-pub(crate) const PER_NODE_MAX: i64 = 100;
+const PER_NODE_MAX: i64 = 100;
+
+pub(crate) const RECLAIMS: [(&str, Reclaim); 2] =
+    [("retain", Reclaim::Retain), ("delete", Reclaim::Delete)];
+
+pub(crate) const PREPARE_MODES: [(&str, PrepareMode); 2] =
+    [("create", PrepareMode::Create), ("expect", PrepareMode::Expect)];
+
+pub(crate) const RECYCLE_MODES: [(&str, Recycle); 2] =
+    [("manual", Recycle::Manual), ("scrub", Recycle::Scrub)];
+
+pub(crate) const BINDINGS: [(&str, VolumeBindingMode); 2] = [
+    ("wait-for-first-consumer", VolumeBindingMode::WaitForFirstConsumer),
+    ("immediate", VolumeBindingMode::Immediate),
+];
 
 pub(super) const STORAGE: Key = Key::new(
     "storage",
@@ -12,7 +28,7 @@ pub(super) const STORAGE: Key = Key::new(
      retained. Pools select a tier with `storage.tier`.",
 );
 
-pub(crate) const TIER: [Key; 14] = [
+const TIER: [Key; 14] = [
     Key::new(
         "kind",
         ValueType::Keyword(|| vec!["local", "csi"]),
@@ -20,17 +36,23 @@ pub(crate) const TIER: [Key; 14] = [
          `csi` uses volumes that a CSI driver provisions on demand.",
     )
     .required()
-    .example("\"local\""),
+    .example("\"local\"")
+    .error_example("\"csi\""),
     Key::new(
         "reclaim",
-        ValueType::Keyword(|| vec!["retain", "delete"]),
+        ValueType::Keyword(|| words(&RECLAIMS)),
         "The reclaim policy. When a PVC is deleted, `retain` keeps its volume and data, and \
          `delete` deletes both. A `csi` tier must set `reclaim`. A `local` tier supports only \
          `retain`, because Kubernetes does not wipe directories. Changing the policy updates \
          existing volumes, and changing it to `delete` requires `--consent storage.TIER`.",
     )
     .default("`retain` for a `local` tier")
-    .example("\"retain\""),
+    .example("\"retain\"")
+    // There is no default for `csi`, because tsinfra must not guess whether to delete data.
+    .if_missing(
+        "`reclaim = \"retain\"` to keep the data when its PVC is deleted, or \
+         `reclaim = \"delete\"` to delete it",
+    ),
     Key::new(
         "volumes",
         ValueType::List(&ValueType::Table(|| VOLUME.into())),
@@ -69,7 +91,7 @@ pub(crate) const TIER: [Key; 14] = [
     .example("\"200Gi\""),
     Key::new(
         "prepare",
-        ValueType::Keyword(|| vec!["create", "expect"]),
+        ValueType::Keyword(|| words(&PREPARE_MODES)),
         "Runs a Job for each directory of a `local` tier before its volume is created. `expect` \
          checks that the directory exists and is empty. `create` also creates a missing \
          directory, and requires `paths` in `[stack]`.",
@@ -78,7 +100,7 @@ pub(crate) const TIER: [Key; 14] = [
     .example("\"create\""),
     Key::new(
         "recycle",
-        ValueType::Keyword(|| vec!["manual", "scrub"]),
+        ValueType::Keyword(|| words(&RECYCLE_MODES)),
         "Controls how a released volume of a `local` tier is wiped before another member uses it. With `manual`, you \
          wipe the directory yourself. With `scrub`, a Job wipes the directory after you confirm with \
          `--consent`. `scrub` requires `paths` in `[stack]`.",
@@ -91,7 +113,11 @@ pub(crate) const TIER: [Key; 14] = [
         "The name of the CSI driver of a `csi` tier. tsinfra creates a StorageClass with this \
          provisioner.",
     )
-    .example("\"ebs.csi.aws.com\""),
+    .example("\"ebs.csi.aws.com\"")
+    .if_missing(
+        "`provisioner = \"ebs.csi.aws.com\"`, or `class` with the name of an existing \
+         StorageClass",
+    ),
     Key::new(
         "class",
         ValueType::Text,
@@ -116,7 +142,7 @@ pub(crate) const TIER: [Key; 14] = [
     .example("true"),
     Key::new(
         "binding",
-        ValueType::Keyword(|| vec!["wait-for-first-consumer", "immediate"]),
+        ValueType::Keyword(|| words(&BINDINGS)),
         "The `volumeBindingMode` of a `csi` tier's StorageClass. `wait-for-first-consumer` provisions a volume after \
          its pod is scheduled, in a location that the pod can reach. `immediate` provisions a volume as soon as \
          the PVC exists, which suits drivers that are not topology-aware.",
@@ -125,7 +151,7 @@ pub(crate) const TIER: [Key; 14] = [
     .example("\"immediate\""),
 ];
 
-pub(crate) const VOLUME: [Key; 3] = [
+const VOLUME: [Key; 3] = [
     Key::new(
         "node",
         ValueType::Text,

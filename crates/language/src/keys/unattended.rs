@@ -13,17 +13,22 @@ pub(super) const UNATTENDED: Key = Key::new(
 )
 .default("tsinfra runs only when you run it");
 
-pub(crate) const KEYS: [Key; 8] = [
+pub(crate) const IMAGE_EXAMPLE: &str =
+    concat!("\"REGISTRY/tsinfra:", env!("CARGO_PKG_VERSION"), "\"");
+
+const KEYS: [Key; 8] = [
     Key::new("image", ValueType::Text, "The container image of the tsinfra release that applies the stack.")
         .required()
-        .example("\"registry.plant.local/tsinfra:0.1.1\""),
+        .example("\"registry.plant.local/tsinfra:0.1.1\"")
+        .error_example(IMAGE_EXAMPLE),
     Key::new(
         "allow",
         ValueType::List(&ValueType::Keyword(|| Repair::ALL.map(Repair::as_str).into())),
         "The kinds of work that a run may do. With an empty list, runs only report what needs attention.",
     )
     .required()
-    .example("[\"backup\", \"restore-objects\"]"),
+    .example("[\"backup\", \"restore-objects\"]")
+    .error_example("[\"restore-objects\"]"),
     Key::new("every", ValueType::Duration, "The interval between runs. It must divide an hour or a day evenly.")
         .default("`10m`")
         .example("\"30m\""),
@@ -56,7 +61,7 @@ pub(crate) const KEYS: [Key; 8] = [
         .example("[\"registry-login\"]"),
 ];
 
-pub(crate) const WINDOW_KEYS: [Key; 4] = [
+const WINDOW_KEYS: [Key; 4] = [
     Key::new(
         "days",
         ValueType::List(&ValueType::Keyword(|| MaintenanceWindow::DAYS.into())),
@@ -76,10 +81,11 @@ pub(crate) const WINDOW_KEYS: [Key; 4] = [
     .example("\"06:00\""),
     Key::new("timezone", ValueType::Text, "The IANA time zone of the window.")
         .required()
-        .example("\"Asia/Shanghai\""),
+        .example("\"Asia/Shanghai\"")
+        .error_example("\"UTC\""),
 ];
 
-pub(crate) const NOTIFY_KEYS: [Key; 1] = [Key::new(
+const NOTIFY_KEYS: [Key; 1] = [Key::new(
     "secret",
     ValueType::Text,
     "The name of the Secret whose key `url` holds the webhook's URL.",

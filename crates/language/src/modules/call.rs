@@ -8,22 +8,18 @@ use toml::de::{DeTable, DeValue};
 
 use super::expression::{StringSegment, split_names, split_segments};
 use super::tree::TomlNode;
-
 use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
-use crate::keys::module::CALL;
-use crate::names::{self, DNS_LABEL_HELP};
-use crate::reader::TomlTable;
-
-const SOURCE_EXAMPLE: &str =
-    "`source = \"../modules/iotdb-ha\"`, the directory that contains the module's `module.toml`";
+use crate::keys::module::MODULE;
+use crate::names::{self, DNS_LABEL};
+use crate::reader::Value;
 
 /// A module call. With `for_each`, it creates several instances.
 #[derive(Clone, Debug)]
 pub(super) struct ModuleCall<'t> {
     pub(super) name: String,
     pub(super) span: Range<usize>,
-    pub(super) source: Option<(String, Range<usize>)>,
+    pub(super) source: Option<Spanned<String>>,
     pub(super) inputs: BTreeMap<String, TomlNode<'t>>,
     pub(super) for_each: Option<TomlNode<'t>>,
 }
@@ -86,69 +82,52 @@ fn add_modules<'a>(node: &'a TomlNode<'_>, modules: &mut BTreeSet<&'a str>) {
 /// Removes the `module` table from `entries`, and parses its calls.
 pub(super) fn parse_calls<'t>(
     entries: &mut DeTable<'t>,
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) -> Vec<ModuleCall<'t>> {
-    let Some((key, value)) = entries.remove_entry("module") else { return Vec::new() };
-    let mut wrapper: DeTable<'t> = DeTable::new();
-    wrapper.insert(key, value);
-    let modules = TomlTable::root(&wrapper, &["module"], findings).get("module", findings);
-    let modules = modules.map_or_else(Vec::new, |modules| modules.named_entries(findings));
+    let Some((key, node)) = entries.remove_entry("module") else { return Vec::new() };
     let mut calls = Vec::new();
-    for (name, value) in modules {
+    for (name, value) in Value::top_level(MODULE, &key, &node, findings).named_entries() {
         let span = value.key_span();
         if let Err(reason) = names::dns_label(&name) {
             let message = format!("invalid module name {}: {reason}", quoted(&name));
-            let error = StackError::new(message).label(span, "invalid name").help(DNS_LABEL_HELP);
+            let error = StackError::new(message).label(span, "invalid name").help(DNS_LABEL.help);
             findings.report_module_error(error);
             continue;
         }
-        let Some(table) = TomlTable::from_value(&value, &CALL, findings) else { continue };
-        let source = table.require("source", SOURCE_EXAMPLE, findings);
-        let source = source.and_then(|value| {
-            let text = value.text(findings)?;
-            if text.contains("${") {
-                let help =
-                    "use a literal source. Module files are loaded before inputs are evaluated";
-                value.report_invalid(
-                    "`source` must not contain expressions",
-                    "expression not allowed",
-                    help,
-                    findings,
-                );
-                return None;
-            }
-            Some((text, value.span()))
-        });
-        let call_table = wrapper.get("module").and_then(|all| all.get_ref().get(name.as_str()));
-        let get =
-            |key: &str| call_table.and_then(|call_table| call_table.get_ref().get(key)).cloned();
-        // This reports an error if `inputs` is not a table.
-        let inputs = table
-            .get("inputs", findings)
-            .map_or_else(Vec::new, |value| value.named_entries(findings));
-        let given = get("inputs");
-        let input = |name: &str| given.as_ref()?.get_ref().get(name).cloned();
-        let inputs = inputs.into_iter().filter_map(|(name, _)| {
-            let value = input(&name)?;
-            Some((name, value))
-        });
-        calls.push(ModuleCall {
-            inputs: inputs.collect(),
-            for_each: get("for_each"),
-            name,
-            span,
-            source,
-        });
+        let Some(table) = value.table() else { continue };
+        let source = table.read("source", read_source);
+        let get = |key: &str| node.get_ref().get(name.as_str())?.get_ref().get(key);
+        let inputs =
+            table.read("inputs", Value::named_entries).into_iter().filter_map(|(name, _)| {
+                let value = get("inputs")?.get_ref().get(name.as_str())?;
+                Some((name, value.clone()))
+            });
+        let (inputs, for_each) = (inputs.collect(), get("for_each").cloned());
+        calls.push(ModuleCall { name, span, source, inputs, for_each });
     }
     calls
+}
+
+fn read_source(value: &Value<'_>) -> Option<Spanned<String>> {
+    let text = value.text()?;
+    if text.contains("${") {
+        let help = "use a literal source. Module files are loaded before inputs are evaluated";
+        value.report_invalid(
+            "`source` must not contain expressions",
+            "expression not allowed",
+            help,
+        );
+        return None;
+    }
+    Some(Spanned::new(value.span(), text))
 }
 
 /// Returns the key and value of each `for_each` entry.
 pub(super) fn for_each_entries<'t>(
     each: &TomlNode<'t>,
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) -> Vec<(TomlNode<'t>, TomlNode<'t>)> {
-    let mut report = |message: String, span: Range<usize>, help: &str| {
+    let report = |message: String, span: Range<usize>, help: &str| {
         findings
             .report_module_error(StackError::new(message).label(span, "invalid value").help(help));
     };
@@ -185,7 +164,7 @@ pub(super) fn for_each_entries<'t>(
         };
         if let Err(reason) = names::dns_label(&name) {
             let message = format!("invalid module name {}: {reason}", quoted(&name));
-            report(message, key.span(), DNS_LABEL_HELP);
+            report(message, key.span(), DNS_LABEL.help);
         } else if !names.insert(name.clone()) {
             let message = format!("duplicate entry {} in `for_each`", quoted(&name));
             report(

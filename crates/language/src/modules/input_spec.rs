@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use regex::RegexBuilder;
-use toml::Spanned;
-use toml::de::{DeString, DeTable};
+use toml::de::DeTable;
 use tsinfra_model::stack::nearest::nearest;
 
 use super::scope::Inputs;
@@ -14,18 +13,9 @@ use super::tree::{
 };
 use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
-use crate::keys::module::INPUT;
+use crate::keys::Key;
+use crate::keys::module::{INPUT_TYPES, INPUTS, InputType};
 use crate::reader::{TomlTable, Value};
-
-const TYPES: [(&str, InputType); 7] = [
-    ("string", InputType::Text),
-    ("integer", InputType::Integer),
-    ("bool", InputType::Bool),
-    ("quantity", InputType::Quantity),
-    ("duration", InputType::Duration),
-    ("list", InputType::List),
-    ("table", InputType::Table),
-];
 
 /// Substrings of an input name that indicate a secret. A stack may reference Secrets but must not contain secrets.
 const SECRET_WORDS: [&str; 4] = ["password", "passwd", "pwd", "token"];
@@ -37,17 +27,6 @@ const SECRET_NAME_SUFFIXES: [&str; 3] = ["secret", "secretname", "secretref"];
 const UNKNOWN_MAX: usize = 20;
 
 const PATTERN_BYTES_MAX: usize = 1 << 20;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum InputType {
-    Text,
-    Integer,
-    Bool,
-    Quantity,
-    Duration,
-    List,
-    Table,
-}
 
 struct InputSpec {
     kind: InputType,
@@ -65,27 +44,27 @@ struct InputBound {
     text: String,
 }
 
-/// Resolves each input to its given value or its default. `call_site` is the span of the module call, or `0..0` for the
-/// stack itself.
+/// Removes the `inputs` table from `entries`, and resolves each input to its given value or its
+/// default. `call_site` is the span of the module call, or `0..0` for the stack itself.
 pub(super) fn resolve_values<'t>(
-    declared: Option<(Spanned<DeString<'t>>, TomlNode<'t>)>,
+    entries: &mut DeTable<'t>,
     given: BTreeMap<String, TomlNode<'t>>,
     call_site: &Range<usize>,
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) -> Inputs<'t> {
-    let wrapper: DeTable<'t> = declared.into_iter().collect();
-    let declared = TomlTable::root(&wrapper, &["inputs"], findings).get("inputs", findings);
-    let declared = declared.map_or_else(Vec::new, |value| value.named_entries(findings));
-    let default = |name: &str| wrapper.get("inputs")?.get_ref().get(name)?.get_ref().get("default");
+    let entry = entries.remove_entry("inputs");
+    let table = entry.as_ref().map(|(key, node)| Value::top_level(INPUTS, key, node, findings));
+    let declared = table.map(|table| table.named_entries()).unwrap_or_default();
+    let default = |name: &str| entry.as_ref()?.1.get_ref().get(name)?.get_ref().get("default");
     let mut values = BTreeMap::new();
     let mut names = Vec::new();
     for (name, value) in declared {
         names.push(name.clone());
-        let Some((spec, has_default)) = parse_spec(&name, &value, findings) else {
+        let Some(spec) = parse_spec(&name, &value) else {
             values.insert(name, None);
             continue;
         };
-        let default = default(&name).filter(|_| has_default);
+        let default = default(&name);
         let node = given.get(&name).or(default);
         if let Some(default) = default {
             tree::all_spans(default).into_iter().for_each(|span| findings.record_default(span));
@@ -104,9 +83,9 @@ pub(super) fn resolve_values<'t>(
     values
 }
 
-/// Parses an input's declaration. Also returns whether the input has a default.
-fn parse_spec(name: &str, value: &Value<'_>, findings: &mut ErrorLog) -> Option<(InputSpec, bool)> {
-    let table = TomlTable::from_value(value, &INPUT, findings)?;
+/// Parses an input's declaration.
+fn parse_spec(name: &str, value: &Value<'_>) -> Option<InputSpec> {
+    let table = value.table()?;
     let lower = name.to_ascii_lowercase();
     let is_reference =
         SECRET_NAME_SUFFIXES.iter().any(|end| lower.replace(['_', '-'], "").ends_with(end));
@@ -117,45 +96,38 @@ fn parse_spec(name: &str, value: &Value<'_>, findings: &mut ErrorLog) -> Option<
         );
         let help = "accept the name of a Kubernetes Secret instead, in an input such as `password_secret`, and pass it to \
              `credentials = { secret = ... }`";
-        findings.report_module_error(
+        value.findings().report_module_error(
             StackError::new(message).label(value.key_span(), "name suggests a secret").help(help),
         );
     }
-    let kind = table.require("type", "`type = \"string\"`", findings);
-    let kind = kind.and_then(|kind| kind.keyword("type", &TYPES, findings))?;
-    check_limits(&table, kind, findings);
+    let kind = table.keyword("type", "type", &INPUT_TYPES)?;
+    check_limits(&table, kind);
     let [min, max] = ["min", "max"].map(|key| {
-        let bound = table.get(key, findings)?;
-        Some(InputBound {
-            amount: numeric_value(&bound, kind, findings)?,
-            text: bound.scalar(findings)?,
-        })
+        let bound = table.get(key)?;
+        Some(InputBound { amount: numeric_value(&bound, kind)?, text: bound.scalar()? })
     });
-    let text = |key, findings: &mut ErrorLog| table.get(key, findings)?.text(findings);
-    let allowed = table.get("allowed", findings);
-    let allowed = allowed.map_or_else(Vec::new, |allowed| allowed.list(findings));
-    let declared = InputSpec {
+    let allowed = table.read("allowed", Value::list);
+    Some(InputSpec {
         kind,
         min,
         max,
-        pattern: text("pattern", findings),
-        allowed: allowed.iter().filter_map(|value| value.scalar(findings)).collect(),
-        help: text("help", findings),
-    };
-    Some((declared, table.has("default")))
+        pattern: table.read("pattern", Value::text),
+        allowed: allowed.iter().filter_map(Value::scalar).collect(),
+        help: table.read("help", Value::text),
+    })
 }
 
 /// Rejects constraints that do not fit the input's type, such as `min` on a string, because they would be silently ignored.
-fn check_limits(table: &TomlTable<'_>, kind: InputType, findings: &mut ErrorLog) {
+fn check_limits(table: &TomlTable<'_>, kind: InputType) {
     let has_size = matches!(kind, InputType::Integer | InputType::Quantity | InputType::Duration);
     let sizes = (has_size, "`integer`, `quantity` or `duration`");
     let texts = (kind == InputType::Text, "`string`");
     let limits = [("min", sizes), ("max", sizes), ("pattern", texts), ("allowed", texts)];
     for (key, (applies, types)) in limits {
-        if let Some(limit) = table.get(key, findings).filter(|_| !applies) {
+        if let Some(limit) = table.get(key).filter(|_| !applies) {
             let error = StackError::new(format!("`{key}` applies only to type {types}"));
             let error = error.label(limit.key_span(), "not supported for this type");
-            findings.report_module_error(
+            table.findings().report_module_error(
                 error.help("remove the unsupported key, or change the input's `type`"),
             );
         }
@@ -163,61 +135,48 @@ fn check_limits(table: &TomlTable<'_>, kind: InputType, findings: &mut ErrorLog)
 }
 
 /// Validates a value against its input's declaration. Errors refer to the value by the input's name.
-fn is_valid_input(
-    name: &str,
-    node: &TomlNode<'_>,
-    spec: &InputSpec,
-    findings: &mut ErrorLog,
-) -> bool {
-    let mut inner = DeTable::new();
-    inner.insert(Spanned::new(node.span(), name.to_owned().into()), node.clone());
-    let mut wrapper = DeTable::new();
-    tree::insert_table(&mut wrapper, "inputs", inner);
+fn is_valid_input(name: &str, node: &TomlNode<'_>, spec: &InputSpec, findings: &ErrorLog) -> bool {
     let path = ["inputs".to_owned(), name.to_owned()];
     // Another instance of the module may have had an invalid value.
     findings.mark_valid(&path);
-    let all = TomlTable::root(&wrapper, &["inputs"], findings).get("inputs", findings);
-    let values = all.map_or_else(Vec::new, |all| all.named_entries(findings));
-    for (_, value) in values {
-        check(&value, spec, findings);
-    }
+    check(&Value::new(Key::UNDECLARED, path.to_vec(), node.span(), node, findings), spec);
     !findings.is_invalid_at(&path)
 }
 
 /// Reads an integer, quantity or duration as a number for range checks. Returns `None` for other input types.
-fn numeric_value(value: &Value<'_>, kind: InputType, findings: &mut ErrorLog) -> Option<i128> {
+fn numeric_value(value: &Value<'_>, kind: InputType) -> Option<i128> {
     match kind {
         InputType::Integer => {
-            value.number(i64::MIN..=i64::MAX, "use a smaller number", findings).map(i128::from)
+            value.number_in(i64::MIN..=i64::MAX, "use a smaller number").map(i128::from)
         }
-        InputType::Quantity => {
-            value.any_quantity(findings).map(|quantity| i128::from(quantity.milli()))
-        }
-        InputType::Duration => value.seconds(findings).map(i128::from),
+        InputType::Quantity => value.any_quantity().map(|quantity| i128::from(quantity.milli())),
+        InputType::Duration => value.seconds().map(i128::from),
         InputType::Text | InputType::Bool | InputType::List | InputType::Table => None,
     }
 }
 
-fn check(value: &Value<'_>, spec: &InputSpec, findings: &mut ErrorLog) {
+fn check(value: &Value<'_>, spec: &InputSpec) {
     match spec.kind {
         InputType::Text => {
-            if let Some(text) = value.text(findings) {
-                check_text(value, &text, spec, findings);
+            if let Some(text) = value.text() {
+                check_text(value, &text, spec);
             }
         }
         InputType::Bool => {
-            value.boolean(findings);
+            value.boolean();
         }
-        InputType::List => drop(value.list(findings)),
-        InputType::Table => drop(value.named_entries(findings)),
-        InputType::Integer | InputType::Quantity | InputType::Duration => {
-            check_bounds(value, spec, findings)
+        InputType::List => {
+            value.list();
         }
+        InputType::Table => {
+            value.named_entries();
+        }
+        InputType::Integer | InputType::Quantity | InputType::Duration => check_bounds(value, spec),
     }
 }
 
-fn check_bounds(value: &Value<'_>, spec: &InputSpec, findings: &mut ErrorLog) {
-    let Some(amount) = numeric_value(value, spec.kind, findings) else { return };
+fn check_bounds(value: &Value<'_>, spec: &InputSpec) {
+    let Some(amount) = numeric_value(value, spec.kind) else { return };
     let min = spec.min.as_ref().filter(|min| amount < min.amount).map(|min| (min, "at least"));
     let max = spec.max.as_ref().filter(|max| amount > max.amount).map(|max| (max, "at most"));
     if let Some((bound, relation)) = min.or(max) {
@@ -225,12 +184,12 @@ fn check_bounds(value: &Value<'_>, spec: &InputSpec, findings: &mut ErrorLog) {
         let help = spec.help.clone().unwrap_or_else(|| {
             "the input's declaration sets the allowed range with `min` and `max`".to_owned()
         });
-        value.report_invalid(message, "out of range", help, findings);
+        value.report_invalid(message, "out of range", help);
     }
 }
 
 /// Validates a string against the input's `allowed` values and `pattern`.
-fn check_text(value: &Value<'_>, text: &str, spec: &InputSpec, findings: &mut ErrorLog) {
+fn check_text(value: &Value<'_>, text: &str, spec: &InputSpec) {
     let help = |other: String| spec.help.clone().unwrap_or(other);
     if !spec.allowed.is_empty() && !spec.allowed.iter().any(|allowed| allowed == text) {
         let list: Vec<String> = spec.allowed.iter().map(|word| format!("`{word}`")).collect();
@@ -241,7 +200,7 @@ fn check_text(value: &Value<'_>, text: &str, spec: &InputSpec, findings: &mut Er
         );
         let message = format!("invalid value {} for {}", quoted(text), value.name());
         let list = format!("{suggestion} allowed values are {}", list.join(", "));
-        value.report_invalid(message, "not allowed", list, findings);
+        value.report_invalid(message, "not allowed", list);
     } else if let Some(pattern) = &spec.pattern {
         let regex =
             RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(PATTERN_BYTES_MAX).build();
@@ -250,7 +209,7 @@ fn check_text(value: &Value<'_>, text: &str, spec: &InputSpec, findings: &mut Er
             Ok(_) => {
                 let message = format!("invalid value {} for {}", quoted(text), value.name());
                 let other = format!("the value must match `{pattern}`");
-                value.report_invalid(message, "does not match", help(other), findings);
+                value.report_invalid(message, "does not match", help(other));
             }
             Err(_) => {
                 let message = format!("the `pattern` of input {} is invalid", value.name());
@@ -258,7 +217,6 @@ fn check_text(value: &Value<'_>, text: &str, spec: &InputSpec, findings: &mut Er
                     message,
                     "cannot be validated",
                     "fix the regular expression in the input's declaration",
-                    findings,
                 );
             }
         }
@@ -270,7 +228,7 @@ fn report_missing(
     declared: &Value<'_>,
     spec: &InputSpec,
     call_site: &Range<usize>,
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) {
     let missing = |message: &str| StackError::new(format!("{message} {}", quoted(name)));
     let error = match call_site.end {
@@ -288,7 +246,7 @@ fn report_missing(
     findings.report_module_error(error);
 }
 
-fn report_unknown<'t>(name: &str, node: &TomlNode<'t>, names: &[String], findings: &mut ErrorLog) {
+fn report_unknown<'t>(name: &str, node: &TomlNode<'t>, names: &[String], findings: &ErrorLog) {
     let list: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
     let help = match nearest(name, names.iter().map(String::as_str)) {
         Some(suggestion) => {

@@ -7,12 +7,13 @@ use toml::de::{DeTable, DeValue};
 use super::tree::TomlNode;
 use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
-use crate::reader::{TomlTable, Value};
+use crate::keys::Key;
+use crate::reader::Value;
 
 const MODULE_TABLES: [&str; 6] = ["inputs", "outputs", "storage", "cluster", "module", "moved"];
 
 /// Rejects a module's top-level tables if they are unknown or are allowed only in a stack, such as `[target]`.
-pub(super) fn check_module_tables(entries: &DeTable<'_>, findings: &mut ErrorLog) {
+pub(super) fn check_module_tables(entries: &DeTable<'_>, findings: &ErrorLog) {
     for key in entries.keys().filter(|key| !MODULE_TABLES.contains(&key.get_ref().as_ref())) {
         let name = key.get_ref();
         let help = match name.as_ref() {
@@ -30,9 +31,12 @@ pub(super) fn check_module_tables(entries: &DeTable<'_>, findings: &mut ErrorLog
 pub(super) fn take_table<'t>(
     entries: &mut DeTable<'t>,
     key: &'static str,
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) -> DeTable<'t> {
-    match take(entries, key, findings, |value, findings| drop(value.named_entries(findings))) {
+    let check_type = |value: &Value<'_>| {
+        value.named_entries();
+    };
+    match take(entries, key, findings, check_type) {
         Some(DeValue::Table(table)) => table,
         _ => DeTable::new(),
     }
@@ -42,9 +46,12 @@ pub(super) fn take_table<'t>(
 pub(super) fn take_array<'t>(
     entries: &mut DeTable<'t>,
     key: &'static str,
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) -> Vec<TomlNode<'t>> {
-    match take(entries, key, findings, |value, findings| drop(value.list(findings))) {
+    let check_type = |value: &Value<'_>| {
+        value.list();
+    };
+    match take(entries, key, findings, check_type) {
         Some(DeValue::Array(items)) => items.into_iter().collect(),
         _ => Vec::new(),
     }
@@ -55,12 +62,12 @@ pub(super) fn take_array<'t>(
 fn take<'t>(
     entries: &mut DeTable<'t>,
     key: &'static str,
-    findings: &mut ErrorLog,
-    check_type: fn(&Value<'_>, &mut ErrorLog),
+    findings: &ErrorLog,
+    check_type: fn(&Value<'_>),
 ) -> Option<DeValue<'t>> {
-    let mut wrapper: DeTable<'t> = entries.remove_entry(key).into_iter().collect();
-    check_type(&TomlTable::root(&wrapper, &[key], findings).get(key, findings)?, findings);
-    wrapper.remove(key).map(Spanned::into_inner)
+    let (name, node) = entries.remove_entry(key)?;
+    check_type(&Value::top_level(Key::UNDECLARED, &name, &node, findings));
+    Some(node.into_inner())
 }
 
 /// Adds the entries of `table` to `all`, with `prefix` before each name. Reports duplicates.
@@ -68,7 +75,7 @@ pub(super) fn merge_prefixed<'t>(
     all: &mut DeTable<'t>,
     table: DeTable<'t>,
     prefix: &str,
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) {
     for (key, value) in table {
         let name = format!("{prefix}{}", key.get_ref());

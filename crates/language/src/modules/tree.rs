@@ -19,7 +19,7 @@ pub(super) const QUALIFIED_MARKER: char = '\u{f8ff}';
 const NODE_BYTES: usize = 64;
 
 /// Returns a placeholder for a value that could not be evaluated. Reading it fails, but the resulting errors are suppressed.
-pub(super) fn placeholder<'t>(span: Range<usize>, findings: &mut ErrorLog) -> TomlNode<'t> {
+pub(super) fn placeholder<'t>(span: Range<usize>, findings: &ErrorLog) -> TomlNode<'t> {
     findings.suppress(span.start..span.end.max(span.start + 1));
     Spanned::new(span, DeValue::Array(DeArray::new()))
 }

@@ -6,7 +6,7 @@ use tsinfra_model::stack::quantity::Quantity;
 
 use super::value::Value;
 use crate::diagnostics::quoted;
-use crate::findings::ErrorLog;
+use crate::keys::ValueType;
 use crate::lookalikes;
 
 /// The smallest size accepted without a unit (1Mi). Larger sizes with fractional bytes are rounded up to a multiple of 1Mi.
@@ -25,14 +25,14 @@ const DURATION_HELP: &str = "use hours, minutes and seconds, such as `90s`, `15m
 
 impl Value<'_> {
     /// Reads a positive quantity of bytes or CPUs. `help` describes the expected format.
-    fn quantity(&self, is_bytes: bool, help: &str, findings: &mut ErrorLog) -> Option<Quantity> {
+    fn positive_quantity(&self, is_bytes: bool, help: &str) -> Option<Quantity> {
         let text = match self.raw() {
             DeValue::String(text) => text.clone().into_owned(),
             // As in Kubernetes manifests, a bare number is a valid quantity.
             DeValue::Integer(integer) if integer.radix() == 10 => integer.as_str().to_owned(),
             DeValue::Float(float) => float.as_str().to_owned(),
             _ => {
-                self.report_wrong_type("a quantity", help, findings);
+                self.report_wrong_type("a quantity", help);
                 return None;
             }
         };
@@ -46,18 +46,28 @@ impl Value<'_> {
             Some(suggestion) => format!("did you mean `{suggestion}`? {}", capitalize(help)),
             None => help.to_owned(),
         };
-        self.report_invalid(message, "invalid quantity", help, findings);
+        self.report_invalid(message, "invalid quantity", help);
         None
     }
 
     /// Reads a quantity of any unit. Accepts zero.
-    pub(crate) fn any_quantity(&self, findings: &mut ErrorLog) -> Option<Quantity> {
-        let amount = normalize_unit(&self.scalar(findings)?).parse().ok();
-        amount.or_else(|| self.quantity(true, "use a quantity such as `200Gi` or `500m`", findings))
+    pub(crate) fn any_quantity(&self) -> Option<Quantity> {
+        let amount = normalize_unit(&self.scalar()?).parse().ok();
+        amount.or_else(|| self.positive_quantity(true, "use a quantity such as `200Gi` or `500m`"))
     }
 
-    /// Reads a positive, whole number of bytes. `example` is a typical value for the help text.
-    pub(crate) fn bytes(&self, example: &str, findings: &mut ErrorLog) -> Option<Quantity> {
+    /// Reads a number of CPUs or of bytes, as the key declares.
+    pub(crate) fn quantity(&self) -> Option<Quantity> {
+        match self.key().value_type {
+            ValueType::Cpus => self.cpus(),
+            ValueType::Bytes => self.bytes(),
+            _ => unreachable!("{} is not declared as a quantity", self.name()),
+        }
+    }
+
+    /// Reads a positive, whole number of bytes.
+    fn bytes(&self) -> Option<Quantity> {
+        let example = self.key().error_example.trim_matches('"');
         let help = format!("use a number with a unit, such as `{example}`. {BYTES_HELP}");
         let readings = match self.raw() {
             DeValue::String(text) => ambiguous_readings(text),
@@ -69,15 +79,15 @@ impl Value<'_> {
                 self.name()
             );
             let help = format!("use `{as_fraction}` or `{as_thousands}`");
-            self.report_invalid(message, "`.` may be a thousands separator", help, findings);
+            self.report_invalid(message, "`.` may be a thousands separator", help);
             return None;
         }
-        let quantity = self.quantity(true, &help, findings)?;
+        let quantity = self.positive_quantity(true, &help)?;
         if self.is_unitless() && quantity.bytes() < PLAUSIBLE_BYTES_MIN {
             let number = quantity.bytes();
             let message = format!("{} has no unit, so it means {number} bytes", self.name());
             let help = format!("did you mean `{number}Gi` or `{number}Mi`?");
-            self.report_invalid(message, "missing unit", help, findings);
+            self.report_invalid(message, "missing unit", help);
             return None;
         }
         if quantity.is_integer() {
@@ -100,12 +110,12 @@ impl Value<'_> {
             }
             None => help,
         };
-        self.report_invalid(message, "fractional bytes", help, findings);
+        self.report_invalid(message, "fractional bytes", help);
         None
     }
 
-    pub(crate) fn cpus(&self, findings: &mut ErrorLog) -> Option<Quantity> {
-        let quantity = self.quantity(false, CPUS_HELP, findings)?;
+    fn cpus(&self) -> Option<Quantity> {
+        let quantity = self.positive_quantity(false, CPUS_HELP)?;
         if quantity.milli() < 1000 * CPUS_MAX {
             return Some(quantity);
         }
@@ -116,7 +126,7 @@ impl Value<'_> {
         } else {
             CPUS_HELP.to_owned()
         };
-        self.report_invalid(message, "more than any node has", help, findings);
+        self.report_invalid(message, "more than any node has", help);
         None
     }
 
@@ -128,12 +138,12 @@ impl Value<'_> {
     }
 
     /// Reads a duration such as `15m`, in seconds.
-    pub(crate) fn seconds(&self, findings: &mut ErrorLog) -> Option<u64> {
+    pub(crate) fn seconds(&self) -> Option<u64> {
         let text = match self.raw() {
             DeValue::String(text) => text.clone().into_owned(),
             DeValue::Integer(integer) => integer.as_str().to_owned(),
             _ => {
-                self.report_wrong_type("a duration", DURATION_HELP, findings);
+                self.report_wrong_type("a duration", DURATION_HELP);
                 return None;
             }
         };
@@ -146,7 +156,7 @@ impl Value<'_> {
                     Ok(number) => format!("did you mean `{number}s` or `{number}m`?"),
                     Err(_) => DURATION_HELP.to_owned(),
                 };
-                self.report_invalid(message, "invalid duration", help, findings);
+                self.report_invalid(message, "invalid duration", help);
                 None
             }
         }

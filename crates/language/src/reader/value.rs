@@ -1,40 +1,84 @@
 //! Typed accessors for a single TOML value.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::ops::{Range, RangeInclusive};
 
 use toml::Spanned;
-use toml::de::{DeInteger, DeTable, DeValue};
+use toml::de::{DeInteger, DeString, DeTable, DeValue};
 use tsinfra_model::stack::nearest::nearest;
 
 use crate::diagnostics::{ErrorCode, StackError, quoted};
 use crate::findings::{ErrorLog, KeyPath, KeySpans};
+use crate::keys::{Key, ValueType};
 use crate::lookalikes;
+use crate::names::{self, TextFormat};
 
-/// A TOML value with its key path and span. An accessor that fails reports the error to [`ErrorLog`].
+/// A TOML value with its key's definition, path and span. An accessor that fails reports the error
+/// to the [`ErrorLog`].
 pub(crate) struct Value<'a> {
+    key: Key,
     path: KeyPath,
-    key: Range<usize>,
+    key_span: Range<usize>,
     value: &'a Spanned<DeValue<'a>>,
+    findings: &'a ErrorLog,
 }
 
 impl<'a> Value<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
+        key: Key,
         path: KeyPath,
-        key: Range<usize>,
+        key_span: Range<usize>,
         value: &'a Spanned<DeValue<'a>>,
-        findings: &mut ErrorLog,
+        findings: &'a ErrorLog,
     ) -> Self {
-        findings.record_spans(&path, KeySpans { key: key.clone(), value: value.span() });
-        Self { path, key, value }
+        findings.record_spans(&path, KeySpans { key: key_span.clone(), value: value.span() });
+        Self { key, path, key_span, value, findings }
     }
 
-    /// Returns the value of `key` if this is a table that contains it. Does not validate the other keys.
-    pub(crate) fn get(&self, key: &str, findings: &mut ErrorLog) -> Option<Self> {
-        let DeValue::Table(entries) = self.value.get_ref() else { return None };
-        let (name, value) = entries.get_key_value(key)?;
-        let path = self.path.iter().cloned().chain([key.to_owned()]).collect();
-        Some(Self::new(path, name.span(), value, findings))
+    /// Returns a top-level value of a file, without validating the file's other keys.
+    pub(crate) fn top_level(
+        key: Key,
+        name: &Spanned<DeString<'_>>,
+        value: &'a Spanned<DeValue<'a>>,
+        findings: &'a ErrorLog,
+    ) -> Self {
+        Self::new(key, vec![name.get_ref().to_string()], name.span(), value, findings)
+    }
+
+    fn child(&self, name: &str, span: Range<usize>, value: &'a Spanned<DeValue<'a>>) -> Self {
+        let path = self.path.iter().cloned().chain([name.to_owned()]).collect();
+        Self::new(self.key.item(), path, span, value, self.findings)
+    }
+
+    /// Returns the value of `name` if this is a table that contains it. Does not validate the other
+    /// keys, and does not look up the key's definition.
+    pub(crate) fn get(&self, name: &str) -> Option<Self> {
+        let (key, value) = self.raw().as_table()?.get_key_value(name)?;
+        Some(self.child(name, key.span(), value))
+    }
+
+    pub(super) fn key(&self) -> &Key {
+        &self.key
+    }
+
+    pub(crate) fn findings(&self) -> &'a ErrorLog {
+        self.findings
+    }
+
+    /// Returns whether the value, its ancestors and its descendants have no errors so far.
+    pub(crate) fn is_valid(&self) -> bool {
+        self.findings.is_path_valid(&self.path)
+    }
+
+    /// Returns whether the value comes from an input's default.
+    pub(crate) fn is_input_default(&self) -> bool {
+        self.findings.is_default(&self.span())
+    }
+
+    /// Reports an error, and marks the value as invalid.
+    pub(crate) fn report(&self, error: StackError) {
+        self.findings.report_invalid(&self.path, error);
     }
 
     pub(crate) fn span(&self) -> Range<usize> {
@@ -42,7 +86,7 @@ impl<'a> Value<'a> {
     }
 
     pub(crate) fn key_span(&self) -> Range<usize> {
-        self.key.clone()
+        self.key_span.clone()
     }
 
     pub(crate) fn path(&self) -> &KeyPath {
@@ -60,21 +104,19 @@ impl<'a> Value<'a> {
         message: impl Into<String>,
         label: impl Into<String>,
         help: impl Into<String>,
-        findings: &mut ErrorLog,
     ) {
-        let error = StackError::new(message).label(self.span(), label).help(help);
-        findings.report_invalid(&self.path, error);
+        self.report(StackError::new(message).label(self.span(), label).help(help));
     }
 
-    pub(super) fn raw(&self) -> &DeValue<'a> {
+    pub(super) fn raw(&self) -> &'a DeValue<'a> {
         self.value.get_ref()
     }
 
-    pub(super) fn report_wrong_type(&self, expected: &str, help: &str, findings: &mut ErrorLog) {
+    pub(super) fn report_wrong_type(&self, expected: &str, help: &str) {
         let actual = describe_type(self.value.get_ref());
         let message = format!("{} must be {expected}, not {actual}", self.name());
         let error = StackError::new(message).label(self.span(), actual).help(help);
-        findings.report_invalid(&self.path, error.code(ErrorCode::WrongType));
+        self.report(error.code(ErrorCode::WrongType));
     }
 
     /// Returns whether the value is a string, for keys that accept several types.
@@ -83,67 +125,88 @@ impl<'a> Value<'a> {
     }
 
     /// Reads a string, without leading or trailing whitespace.
-    pub(crate) fn text(&self, findings: &mut ErrorLog) -> Option<String> {
+    pub(crate) fn text(&self) -> Option<String> {
         match self.value.get_ref() {
             DeValue::String(text) => Some(lookalikes::trim_invisible(text)),
             DeValue::Integer(_)
             | DeValue::Float(_)
             | DeValue::Boolean(_)
             | DeValue::Datetime(_) => {
-                self.report_wrong_type("a string", "put it in quotes", findings);
+                self.report_wrong_type("a string", "put it in quotes");
                 None
             }
             DeValue::Array(_) | DeValue::Table(_) => {
-                self.report_wrong_type("a string", "use one string, in quotes", findings);
+                self.report_wrong_type("a string", "use one string, in quotes");
                 None
             }
         }
     }
 
-    /// Reads a string that satisfies `rule`. `what` names the expected value, and `help` describes its format.
-    pub(crate) fn validated_text(
-        &self,
-        what: &str,
-        rule: impl Fn(&str) -> Result<(), String>,
-        help: &str,
-        findings: &mut ErrorLog,
-    ) -> Option<String> {
-        let text = self.text(findings)?;
-        self.validate(text, what, rule, help, findings)
+    /// Reads a string in the given format. `what` names the expected value.
+    pub(crate) fn validated_text(&self, what: &str, format: TextFormat<'_>) -> Option<String> {
+        self.parse_text(what, |text| (format.check)(text).map(|()| text.to_owned()), format.help)
     }
 
-    /// Like [`Self::validated_text`], but accepts any scalar, because users write numbers and `true` without quotes.
-    pub(crate) fn validated_scalar(
+    /// Reads a string with `parse`. `what` names the expected value, and `help` its format.
+    pub(crate) fn parse_text<T, E: Display>(
         &self,
         what: &str,
-        rule: impl Fn(&str) -> Result<(), String>,
+        parse: impl Fn(&str) -> Result<T, E>,
         help: &str,
-        findings: &mut ErrorLog,
-    ) -> Option<String> {
-        let text = self.setting(findings)?;
-        self.validate(text, what, rule, help, findings)
+    ) -> Option<T> {
+        self.parse(&self.text()?, what, &parse, help)
     }
 
-    fn validate(
+    /// Like [`Self::parse_text`], but accepts any scalar, because users write numbers and `true`
+    /// without quotes.
+    pub(crate) fn parse_scalar<T, E: Display>(
         &self,
-        text: String,
         what: &str,
-        rule: impl Fn(&str) -> Result<(), String>,
+        parse: impl Fn(&str) -> Result<T, E>,
         help: &str,
-        findings: &mut ErrorLog,
-    ) -> Option<String> {
-        let Err(reason) = rule(&text) else { return Some(text) };
+    ) -> Option<T> {
+        self.parse(&self.setting()?, what, &parse, help)
+    }
+
+    fn parse<T, E: Display>(
+        &self,
+        text: &str,
+        what: &str,
+        parse: &dyn Fn(&str) -> Result<T, E>,
+        help: &str,
+    ) -> Option<T> {
         // If only the ASCII form is valid, assume that the user meant it.
-        let ascii = lookalikes::to_ascii(&text);
-        if rule(&ascii).is_ok() {
-            return Some(ascii);
+        let parsed =
+            parse(text).or_else(|reason| parse(&lookalikes::to_ascii(text)).or(Err(reason)));
+        if let Err(reason) = &parsed {
+            let message = format!("invalid {what} {}: {reason}", quoted(text));
+            self.report_invalid(message, "invalid value", help);
         }
-        let message = format!("invalid {what} {}: {reason}", quoted(&text));
-        self.report_invalid(message, "invalid value", help, findings);
+        parsed.ok()
+    }
+
+    /// Reads the name of a Secret.
+    pub(crate) fn secret_name(&self) -> Option<String> {
+        let name = self.text()?;
+        let Err(reason) = names::subdomain(&name) else { return Some(name) };
+        // A value that does not resemble a name may be the password itself, so do not print it.
+        let is_name = |ch: char| ch.is_ascii_alphanumeric() || matches!(ch, '-' | '_' | '.');
+        let has = |predicate: fn(&char) -> bool| name.chars().any(|ch| predicate(&ch));
+        let is_mixed = has(char::is_ascii_uppercase) && has(char::is_ascii_digit);
+        let is_shown = name.chars().all(is_name) && !is_mixed;
+        let subject = if is_shown { quoted(&name) } else { format!("in {}", self.name()) };
+        let message = format!("invalid Secret name {subject}: {reason}");
+        let error = StackError::new(message).help(names::SUBDOMAIN.help);
+        let error = if is_shown {
+            error.label_unredacted(self.span(), "invalid value")
+        } else {
+            error.label(self.span(), "invalid value")
+        };
+        self.report(error);
         None
     }
 
-    pub(crate) fn boolean(&self, findings: &mut ErrorLog) -> Option<bool> {
+    pub(crate) fn boolean(&self) -> Option<bool> {
         let word = match self.value.get_ref() {
             DeValue::Boolean(flag) => return Some(*flag),
             DeValue::String(text) => lookalikes::fold_keyword(text),
@@ -152,23 +215,24 @@ impl<'a> Value<'a> {
         if let Ok(flag) = word.parse() {
             return Some(flag);
         }
-        self.report_wrong_type(
-            "`true` or `false`",
-            "use `true` or `false`, without quotes",
-            findings,
-        );
+        self.report_wrong_type("`true` or `false`", "use `true` or `false`, without quotes");
         None
     }
 
-    /// Reads an integer within `bounds`. `help` is the help text for a value out of range.
-    pub(crate) fn number(
-        &self,
-        bounds: RangeInclusive<i64>,
-        help: &str,
-        findings: &mut ErrorLog,
-    ) -> Option<i64> {
+    /// Reads an integer in the range that the key declares. `help` is for a value out of range.
+    pub(crate) fn number<T: TryFrom<i64>>(&self, help: &str) -> Option<T> {
+        let bounds = match self.key.value_type {
+            ValueType::Number(min, max) | ValueType::OddNumber(min, max) => min..=max,
+            ValueType::NumberOr(max, _) => 0..=max,
+            _ => unreachable!("{} is not declared as an integer", self.name()),
+        };
+        self.number_in(bounds, help)?.try_into().ok()
+    }
+
+    /// Like [`Self::number`], for a value whose key declares no range.
+    pub(crate) fn number_in(&self, bounds: RangeInclusive<i64>, help: &str) -> Option<i64> {
         let Some(number) = as_integer(self.value.get_ref()) else {
-            self.report_wrong_type("an integer", "use an integer, without quotes", findings);
+            self.report_wrong_type("an integer", "use an integer, without quotes");
             return None;
         };
         let number = i64::try_from(number).ok();
@@ -177,7 +241,7 @@ impl<'a> Value<'a> {
         }
         let (min, max) = bounds.into_inner();
         let message = format!("{} must be between {min} and {max}", self.name());
-        self.report_invalid(message, "out of range", help, findings);
+        self.report_invalid(message, "out of range", help);
         None
     }
 
@@ -191,14 +255,17 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Reads one of a fixed set of keywords. `what` names the choice in error messages.
-    pub(crate) fn keyword<T: Copy>(
-        &self,
-        what: &str,
-        words: &[(&str, T)],
-        findings: &mut ErrorLog,
-    ) -> Option<T> {
-        self.keyword_described(what, words, |_| Some(String::new()), findings)
+    /// Reads one of the keywords that the key declares. `what` names the choice in error messages.
+    pub(crate) fn word(&self, what: &str) -> Option<&'static str> {
+        let ValueType::Keyword(words) = self.key.value_type else {
+            unreachable!("{} is not declared as a keyword", self.name());
+        };
+        self.keyword(what, &Vec::from_iter(words().into_iter().map(|word| (word, word))))
+    }
+
+    /// Reads a keyword, and returns its meaning. `what` names the choice in error messages.
+    pub(crate) fn keyword<T: Copy>(&self, what: &str, words: &[(&str, T)]) -> Option<T> {
+        self.keyword_described(what, words, |_| Some(String::new()))
     }
 
     /// Returns the keyword that a misspelled value most likely refers to.
@@ -215,7 +282,6 @@ impl<'a> Value<'a> {
         what: &str,
         words: &[(&str, T)],
         meaning: impl Fn(T) -> Option<String>,
-        findings: &mut ErrorLog,
     ) -> Option<T> {
         let offered = words.iter().filter_map(|(word, choice)| Some((*word, meaning(*choice)?)));
         let offered: Vec<(&str, String)> = offered.collect();
@@ -224,7 +290,7 @@ impl<'a> Value<'a> {
             meaning => format!("`{word}` ({meaning})"),
         }));
         let DeValue::String(text) = self.value.get_ref() else {
-            self.report_wrong_type("a string", &format!("use {list}"), findings);
+            self.report_wrong_type("a string", &format!("use {list}"));
             return None;
         };
         let typed = lookalikes::fold_keyword(text);
@@ -245,39 +311,37 @@ impl<'a> Value<'a> {
             _ => format!("use {list}"),
         };
         let message = format!("unknown {what} {}", quoted(text));
-        self.report_invalid(message, format!("unknown {what}"), help, findings);
+        self.report_invalid(message, format!("unknown {what}"), help);
         None
     }
 
     /// Reads a table whose keys are user-defined names.
-    pub(crate) fn named_entries(&self, findings: &mut ErrorLog) -> Vec<(String, Value<'a>)> {
-        let mut values = Vec::new();
-        for (key, value) in self.entries(findings).into_iter().flatten() {
-            let name = key.get_ref().clone().into_owned();
-            let mut path = self.path.clone();
-            path.push(name.clone());
-            values.push((name, Value::new(path, key.span(), value, findings)));
-        }
-        values
+    pub(crate) fn named_entries(&self) -> Vec<(String, Value<'a>)> {
+        let entries = self.entries().into_iter().flatten();
+        entries
+            .map(|(key, value)| {
+                (key.get_ref().to_string(), self.child(key.get_ref(), key.span(), value))
+            })
+            .collect()
     }
 
-    pub(super) fn entries(&self, findings: &mut ErrorLog) -> Option<&'a DeTable<'a>> {
+    pub(super) fn entries(&self) -> Option<&'a DeTable<'a>> {
         match self.value.get_ref() {
             DeValue::Table(entries) => return Some(entries),
             DeValue::Array(array) if array.iter().any(|item| item.get_ref().is_table()) => {
                 let help = "use single brackets and give each table a name, as in `[TABLE.NAME]`";
-                self.report_wrong_type("a table", help, findings);
+                self.report_wrong_type("a table", help);
             }
             _ => {
                 let name = self.path.last().map_or("", String::as_str);
                 let help = format!("use `{name} = {{ ... }}` or a `[...]` table header");
-                self.report_wrong_type("a table", &help, findings);
+                self.report_wrong_type("a table", &help);
             }
         }
         None
     }
 
-    pub(crate) fn list(&self, findings: &mut ErrorLog) -> Vec<Value<'a>> {
+    pub(crate) fn list(&self) -> Vec<Value<'a>> {
         let DeValue::Array(items) = self.value.get_ref() else {
             let help = match self.value.get_ref() {
                 DeValue::Table(_) => {
@@ -285,16 +349,11 @@ impl<'a> Value<'a> {
                 }
                 _ => "enclose it in `[` and `]`",
             };
-            self.report_wrong_type("an array", help, findings);
+            self.report_wrong_type("an array", help);
             return Vec::new();
         };
-        let mut values = Vec::new();
-        for (index, item) in items.iter().enumerate() {
-            let mut path = self.path.clone();
-            path.push(index.to_string());
-            values.push(Value::new(path, item.span(), item, findings));
-        }
-        values
+        let items = items.iter().enumerate();
+        items.map(|(index, item)| self.child(&index.to_string(), item.span(), item)).collect()
     }
 
     /// Converts a value to JSON without checking it. Kubernetes has no floats or dates in the fields that a stack passes on.
@@ -302,19 +361,14 @@ impl<'a> Value<'a> {
         to_json(self.raw())
     }
 
-    pub(crate) fn string_map(&self, findings: &mut ErrorLog) -> BTreeMap<String, String> {
-        let mut texts = BTreeMap::new();
-        for (name, value) in self.named_entries(findings) {
-            if let Some(text) = value.setting(findings) {
-                texts.insert(name, text);
-            }
-        }
-        texts
+    pub(crate) fn string_map(&self) -> BTreeMap<String, String> {
+        let entries = self.named_entries().into_iter();
+        entries.filter_map(|(name, value)| Some((name, value.setting()?))).collect()
     }
 
     /// Reads any scalar as a string for an engine's configuration.
-    pub(crate) fn setting(&self, findings: &mut ErrorLog) -> Option<String> {
-        let text = lookalikes::trim_invisible(&self.scalar(findings)?);
+    pub(crate) fn setting(&self) -> Option<String> {
+        let text = lookalikes::trim_invisible(&self.scalar()?);
         // Other programs do not parse full-width digits as a number.
         let ascii = lookalikes::to_ascii(&text);
         Some(if ascii.parse::<f64>().is_ok() { ascii } else { text })
@@ -338,7 +392,7 @@ impl<'a> Value<'a> {
     }
 
     /// Reads any scalar as a string. Strings are returned verbatim.
-    pub(crate) fn scalar(&self, findings: &mut ErrorLog) -> Option<String> {
+    pub(crate) fn scalar(&self) -> Option<String> {
         match self.value.get_ref() {
             DeValue::String(text) => return Some(text.clone().into_owned()),
             DeValue::Boolean(flag) => return Some(flag.to_string()),
@@ -350,7 +404,6 @@ impl<'a> Value<'a> {
                         message,
                         "too large",
                         "if the value is correct, put it in quotes",
-                        findings,
                     );
                 }
             },
@@ -359,7 +412,7 @@ impl<'a> Value<'a> {
             }
             DeValue::Float(_) | DeValue::Datetime(_) | DeValue::Array(_) | DeValue::Table(_) => {
                 let help = "use a quoted string, a number, `true` or `false`";
-                self.report_wrong_type("a scalar value", help, findings);
+                self.report_wrong_type("a scalar value", help);
             }
         }
         None

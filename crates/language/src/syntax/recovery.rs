@@ -131,7 +131,7 @@ impl RecoveredText {
     }
 
     /// Records the spans and key paths of the blanked-out text in `findings`, so that later checks skip them.
-    pub(super) fn mark_holes(&self, findings: &mut ErrorLog) {
+    pub(super) fn mark_holes(&self, findings: &ErrorLog) {
         let (document, _) = DeTable::parse_recoverable(&self.text);
         for hole in self.holes.values() {
             findings.suppress(hole.span.clone());

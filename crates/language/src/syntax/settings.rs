@@ -4,54 +4,40 @@ use std::collections::BTreeMap;
 
 use db_engine::secret::SecretKey;
 
-use crate::findings::ErrorLog;
 use crate::keys::engine::SECRET_KEY;
-use crate::names;
-use crate::reader::{TomlTable, Value};
-use crate::syntax::cluster::read_secret;
+use crate::names::{self, TextError, TextFormat};
+use crate::reader::Value;
 
 /// Returns the literal settings as strings for the engine's configuration, and the settings that come from Secrets.
-pub(super) fn read(
-    value: &Value<'_>,
-    findings: &mut ErrorLog,
-) -> (BTreeMap<String, String>, BTreeMap<String, SecretKey>) {
+pub(super) fn read(value: &Value<'_>) -> (BTreeMap<String, String>, BTreeMap<String, SecretKey>) {
     let (mut literals, mut secrets) = (BTreeMap::new(), BTreeMap::new());
-    for (name, value) in value.named_entries(findings) {
-        if value.is_inline_table()
-            && SECRET_KEY.iter().any(|key| value.get(key.name, findings).is_some())
-        {
-            secrets.extend(read_secret_key(&value, findings).map(|secret| (name, secret)));
+    for (name, value) in value.named_entries() {
+        if value.is_inline_table() && SECRET_KEY.iter().any(|key| value.get(key.name).is_some()) {
+            secrets.extend(read_secret_key(&value).map(|secret| (name, secret)));
         } else if let Some(dotted) = value.dotted_name(&name) {
             let message = format!("TOML parses the setting name `{dotted}` as nested tables");
             let help = format!("put the whole name in quotes: `\"{dotted}\" = ...`");
-            value.report_invalid(message, "unquoted dot in the name", help, findings);
-        } else if let Some(text) = value.setting(findings) {
+            value.report_invalid(message, "unquoted dot in the name", help);
+        } else if let Some(text) = value.setting() {
             literals.insert(name, text);
         }
     }
     (literals, secrets)
 }
 
-fn read_secret_key(value: &Value<'_>, findings: &mut ErrorLog) -> Option<SecretKey> {
-    let table = TomlTable::from_value(value, &SECRET_KEY, findings)?;
-    let secret =
-        table.require("secret", "`secret = \"NAME\"`, the name of a Kubernetes Secret", findings);
-    let secret = secret.and_then(|value| read_secret(&value, findings));
-    let key = table.require("key", "`key = \"KEY\"`, a key in that Secret", findings)?;
-    let key = key.validated_text(
-        "Secret key",
-        check_key,
-        "use only letters, digits, `-`, `_` and `.`",
-        findings,
-    );
+fn read_secret_key(value: &Value<'_>) -> Option<SecretKey> {
+    let table = value.table_with(SECRET_KEY.into());
+    let secret = table.read("secret", Value::secret_name);
+    let help = "use only letters, digits, `-`, `_` and `.`";
+    let key = table.text("key", "Secret key", TextFormat { check: check_key, help });
     Some(SecretKey { secret: secret?, key: key? })
 }
 
 /// Validates a Secret key, like `IsConfigMapKey` in k8s.io/apimachinery.
-fn check_key(key: &str) -> Result<(), String> {
-    let is_valid = |it: char| it.is_ascii_alphanumeric() || matches!(it, '-' | '_' | '.');
+fn check_key(key: &str) -> Result<(), TextError> {
+    let is_valid = |ch: char| ch.is_ascii_alphanumeric() || matches!(ch, '-' | '_' | '.');
     if key.is_empty() || key == "." || key.starts_with("..") || !key.chars().all(is_valid) {
-        return Err("not allowed by Kubernetes".to_owned());
+        return Err(TextError::Malformed("not allowed by Kubernetes"));
     }
     names::check_length(key, 253)
 }

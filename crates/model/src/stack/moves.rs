@@ -114,7 +114,9 @@ impl Stack {
             let is_moved = (key.is_empty() || key.starts_with('-'))
                 && !self.modules.contains(&format!("{}{key}", entry.from))
                 // The keys of a module that moves to one of its own keys do not move again.
-                && (key.is_empty() || !is_keyed_instance(&entry.to, &entry.from) || !module.starts_with(&entry.to));
+                && (key.is_empty()
+                    || !is_keyed_instance(&entry.to, &entry.from)
+                    || !module.starts_with(&entry.to));
             is_moved.then_some((entry, rest))
         });
         moves
