@@ -24,6 +24,7 @@ use address::{ClientAddress, StackLocation};
 use call::ModuleCall;
 pub use external_inputs::ExternalInput;
 pub(super) use external_inputs::input_names;
+use files::ModuleText;
 pub use files::{FILE, ModuleFiles, ReadContext, no_fetch};
 pub use page::reference_page;
 use scope::{BYTES_MAX, ExpressionScope, Inputs};
@@ -332,7 +333,7 @@ impl<'t> ModuleExpander<'_, 't> {
             ));
             return None;
         }
-        let [text, normalized] = match self.files.get(dir) {
+        let ModuleText { original: text, normalized } = match self.files.get(dir) {
             Ok(texts) => texts,
             Err(reason) => {
                 let message = format!("cannot read module {}: {reason}", quoted(&call.name));

@@ -36,12 +36,16 @@ pub(crate) struct InputOptions {
     pub(crate) inputs: Vec<PathBuf>,
 }
 
-fn parse_assignment(text: &str) -> Result<(String, String), String> {
+#[derive(Debug, thiserror::Error)]
+#[error("expected NAME=VALUE, such as nodes=5")]
+struct InvalidAssignment;
+
+fn parse_assignment(text: &str) -> Result<(String, String), InvalidAssignment> {
     match text.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => {
             Ok((name.trim().to_owned(), value.trim().to_owned()))
         }
-        _ => Err("expected NAME=VALUE, such as nodes=5".to_owned()),
+        _ => Err(InvalidAssignment),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Fetches and caches remote modules from OCI registries and git repositories, at the digests that `tsinfra.lock` pins.
 
+mod error;
 mod git;
 pub(crate) mod images;
 mod lock;
@@ -11,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, thread};
 
+use error::FetchError;
 use lock::ModuleLockFile;
 
 use crate::language::modules::source::RemoteModule;
@@ -39,7 +41,7 @@ impl ModuleCache {
 
     /// Returns a module's directory, and downloads the module if it is not cached. Fails if the content differs from
     /// the digest in the lock file.
-    pub(crate) fn fetch(&self, remote: &RemoteModule) -> Result<PathBuf, String> {
+    pub(crate) fn fetch(&self, remote: &RemoteModule) -> Result<PathBuf, FetchError> {
         let mut lock = self.lock.borrow_mut();
         let lock = match &mut *lock {
             Some(lock) => lock,
@@ -54,7 +56,7 @@ impl ModuleCache {
         {
             return Ok(directory);
         }
-        let write_error = |error| format!("cannot write to {}: {error}", cache.display());
+        let write_error = |error| FetchError::WriteCache { path: cache.clone(), error };
         fs::create_dir_all(&cache).map_err(write_error)?;
         let staging = tempfile::tempdir_in(&cache).map_err(write_error)?;
         let digest = run_with_timeout(async {
@@ -63,17 +65,12 @@ impl ModuleCache {
                     registry::fetch(reference, pinned.as_deref(), staging.path()).await
                 }
                 RemoteModule::Git { url, reference } => {
-                    git::fetch((url, reference), pinned.as_deref(), staging.path()).await
+                    git::fetch(url, reference, pinned.as_deref(), staging.path()).await
                 }
             }
         })?;
-        if pinned.as_ref().is_some_and(|pinned| *pinned != digest) {
-            return Err(format!(
-                "its digest is now {digest}, but {} pins {}. To accept the new content, remove the module's line from \
-                 that file",
-                lock::FILE,
-                pinned.unwrap_or_default()
-            ));
+        if let Some(pinned) = pinned.filter(|pinned| *pinned != digest) {
+            return Err(FetchError::DigestChanged { digest, pinned });
         }
         let directory = cached_path(&digest);
         // A concurrent run may have downloaded the same module.
@@ -87,18 +84,17 @@ impl ModuleCache {
 
 /// Runs a download with a timeout on a separate thread, because the caller may already be inside a tokio runtime.
 fn run_with_timeout<T: Send>(
-    fetch: impl Future<Output = Result<T, String>> + Send,
-) -> Result<T, String> {
+    fetch: impl Future<Output = Result<T, FetchError>> + Send,
+) -> Result<T, FetchError> {
     thread::scope(|scope| {
         let fetched = scope.spawn(|| {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let runtime = runtime.map_err(|error| error.to_string())?;
-            let timed_out =
-                |_| format!("the download timed out after {}s", DOWNLOAD_TIMEOUT.as_secs());
+            let runtime = runtime.map_err(FetchError::Setup)?;
+            let timed_out = |_| FetchError::Timeout(DOWNLOAD_TIMEOUT);
             runtime.block_on(async {
                 tokio::time::timeout(DOWNLOAD_TIMEOUT, fetch).await.map_err(timed_out)?
             })
         });
-        fetched.join().unwrap_or_else(|_| Err("cannot process the downloaded content".to_owned()))
+        fetched.join().unwrap_or(Err(FetchError::Panicked))
     })
 }

@@ -117,7 +117,7 @@ fn parse_stack(
         texts.borrow_mut().entry(path.to_owned()).or_insert_with(|| read_module(path)).clone()
     };
     let modules = ModuleCache::new(&directory_of(path));
-    let fetch = |remote: &RemoteModule| modules.fetch(remote);
+    let fetch = |remote: &RemoteModule| Ok(modules.fetch(remote)?);
     let context = ReadContext { dir: directory_of(path), read: &read, fetch: &fetch, inputs };
     let mut stack = language::read_bytes_with(&name, bytes, &context).map_err(|errors| {
         if path.ends_with("module.toml") {CommandError::new(

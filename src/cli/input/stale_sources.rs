@@ -62,7 +62,7 @@ pub(crate) fn check(
 fn has_digest(file: &Path, text: &[u8], digest: &str) -> bool {
     let directory = directory_of(file);
     let modules = ModuleCache::new(&directory);
-    let fetch = |remote: &RemoteModule| modules.fetch(remote);
+    let fetch = |remote: &RemoteModule| Ok(modules.fetch(remote)?);
     let context = ReadContext {
         dir: directory,
         read: &source::read_module,

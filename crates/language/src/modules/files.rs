@@ -1,12 +1,13 @@
 //! Loads the files of all modules before expansion. The set of files does not depend on inputs.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use toml::de::DeTable;
 
 use super::external_inputs::ExternalInput;
-use super::source::RemoteModule;
+use super::source::{ModuleLoadError, RemoteModule};
 use super::tree;
 use crate::lookalikes::{self, normalize_toml};
 
@@ -21,14 +22,14 @@ pub struct ReadContext<'a> {
     /// The base directory for relative module paths.
     pub dir: PathBuf,
     pub read: &'a dyn Fn(&Path) -> Result<String, String>,
-    /// Fetches a remote module and returns its local directory, or an error message.
-    pub fetch: &'a dyn Fn(&RemoteModule) -> Result<PathBuf, String>,
+    /// Fetches a remote module and returns its local directory.
+    pub fetch: &'a dyn Fn(&RemoteModule) -> Result<PathBuf, Box<dyn Error>>,
     /// The input values set outside the stack file, such as with `--set`. For duplicate names, the last value wins.
     pub inputs: Vec<ExternalInput>,
 }
 
-pub fn no_fetch(_: &RemoteModule) -> Result<PathBuf, String> {
-    Err("fetching remote modules is not available here".to_owned())
+pub fn no_fetch(_: &RemoteModule) -> Result<PathBuf, Box<dyn Error>> {
+    Err("fetching remote modules is not available here".into())
 }
 
 impl ReadContext<'_> {
@@ -42,10 +43,17 @@ impl ReadContext<'_> {
 
 #[derive(Clone, Debug, Default)]
 pub struct ModuleFiles {
-    /// The original and normalized text of each module, or an error message, by directory.
-    files: BTreeMap<PathBuf, Result<[String; 2], String>>,
-    /// The local directory that each remote module was downloaded to, or an error message.
-    fetched: BTreeMap<RemoteModule, Result<PathBuf, String>>,
+    /// Each module's file, by directory.
+    files: BTreeMap<PathBuf, Result<ModuleText, ModuleLoadError>>,
+    /// The local directory that each remote module was downloaded to.
+    fetched: BTreeMap<RemoteModule, Result<PathBuf, ModuleLoadError>>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ModuleText {
+    pub(super) original: String,
+    /// The result of [`normalize_toml`], which has the same byte offsets.
+    pub(super) normalized: String,
 }
 
 impl ModuleFiles {
@@ -62,9 +70,9 @@ impl ModuleFiles {
             let read = (context.read)(&dir.join(FILE)).map(|text| {
                 let normalized = normalize_toml(&text);
                 pending.extend(sources(&normalized, &dir));
-                [text, normalized]
+                ModuleText { original: text, normalized }
             });
-            all.files.insert(dir, read);
+            all.files.insert(dir, read.map_err(ModuleLoadError::Unreadable));
         }
         all
     }
@@ -75,7 +83,8 @@ impl ModuleFiles {
             && !self.fetched.contains_key(&remote)
             && self.fetched.len() < FILES_MAX
         {
-            let dir = (context.fetch)(&remote);
+            let dir = (context.fetch)(&remote)
+                .map_err(|error| ModuleLoadError::Unreadable(error.to_string()));
             self.fetched.insert(remote, dir);
         }
     }
@@ -84,11 +93,15 @@ impl ModuleFiles {
     ///
     /// # Errors
     /// Fails if the source is invalid, could not be fetched, or escapes from a fetched module.
-    pub(super) fn resolve_dir(&self, from: &Path, source: &str) -> Result<PathBuf, String> {
+    pub(super) fn resolve_dir(
+        &self,
+        from: &Path,
+        source: &str,
+    ) -> Result<PathBuf, ModuleLoadError> {
         match RemoteModule::parse(source) {
             Some(Ok((remote, inner))) => match self.fetched.get(&remote) {
                 Some(dir) => dir.clone().map(|dir| dir.join(inner)),
-                None => Err("the stack uses too many modules".to_owned()),
+                None => Err(ModuleLoadError::TooManyModules),
             },
             Some(Err(reason)) => Err(reason),
             None => {
@@ -96,7 +109,7 @@ impl ModuleFiles {
                 // A fetched module must not read files outside its own root.
                 let mut roots = self.fetched.values().filter_map(|root| root.as_ref().ok());
                 if roots.any(|root| from.starts_with(root) && !dir.starts_with(root)) {
-                    Err(format!("{source} is outside the fetched repository or artifact"))
+                    Err(ModuleLoadError::OutsideFetchedRoot(source.to_owned()))
                 } else {
                     Ok(dir)
                 }
@@ -106,22 +119,13 @@ impl ModuleFiles {
 
     /// Returns the directory and original text of each loaded module.
     pub fn texts(&self) -> impl Iterator<Item = (&Path, &str)> {
-        self.files.iter().filter_map(|(dir, file)| {
-            let [text, _] = file.as_ref().ok()?;
-            Some((dir.as_path(), text.as_str()))
-        })
+        let files = self.files.iter();
+        files.filter_map(|(dir, file)| Some((dir.as_path(), file.as_ref().ok()?.original.as_str())))
     }
 
-    /// Returns the original and normalized text of the module in `dir`.
-    ///
-    /// # Errors
-    /// Returns the reason why the file was not loaded.
-    pub(super) fn get(&self, dir: &Path) -> Result<&[String; 2], &str> {
-        match self.files.get(dir) {
-            Some(Ok(texts)) => Ok(texts),
-            Some(Err(reason)) => Err(reason),
-            None => Err("the stack uses too many modules"),
-        }
+    /// Returns the text of the module in `dir`, or the reason why the file was not loaded.
+    pub(super) fn get(&self, dir: &Path) -> Result<&ModuleText, &ModuleLoadError> {
+        self.files.get(dir).unwrap_or(&Err(ModuleLoadError::TooManyModules)).as_ref()
     }
 }
 

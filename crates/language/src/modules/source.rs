@@ -14,6 +14,29 @@ pub enum RemoteModule {
     },
 }
 
+/// The reason why a module's file cannot be loaded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ModuleLoadError {
+    #[error("expected a directory, `oci://REGISTRY/NAME:TAG` or `git::URL//DIRECTORY?ref=TAG`")]
+    UnknownScheme,
+    #[error("expected `oci://REGISTRY/NAME:TAG` or `oci://REGISTRY/NAME@sha256:DIGEST`")]
+    InvalidOciSource,
+    #[error("expected `git::URL//DIRECTORY?ref=TAG`")]
+    InvalidGitSource,
+    #[error("the source has no tag or commit ({})", Self::InvalidGitSource)]
+    NoGitReference,
+    #[error("the directory is outside the repository")]
+    OutsideRepository,
+    /// A fetched module calls a local module outside its own root. Holds the `source`.
+    #[error("{0} is outside the fetched repository or artifact")]
+    OutsideFetchedRoot(String),
+    #[error("the stack uses too many modules")]
+    TooManyModules,
+    /// Fetching or reading failed. Holds the message of the `ReadContext`'s function.
+    #[error("{0}")]
+    Unreadable(String),
+}
+
 const OCI: &str = "oci://";
 const GIT: &str = "git::";
 
@@ -21,8 +44,8 @@ impl RemoteModule {
     /// Parses a source into a remote location and a directory in it. Returns `None` for a local directory.
     ///
     /// # Errors
-    /// Returns a message with the expected syntax if the source is invalid.
-    pub fn parse(source: &str) -> Option<Result<(Self, PathBuf), String>> {
+    /// Fails if the source is invalid.
+    pub fn parse(source: &str) -> Option<Result<(Self, PathBuf), ModuleLoadError>> {
         if let Some(reference) = source.strip_prefix(OCI) {
             return Some(parse_oci(reference).map(|remote| (remote, PathBuf::new())));
         }
@@ -30,10 +53,7 @@ impl RemoteModule {
             return Some(parse_git(rest));
         }
         let is_url = source.split_once("://").is_some_and(|(scheme, _)| !scheme.contains('/'));
-        is_url.then(|| {
-            Err("expected a directory, `oci://REGISTRY/NAME:TAG` or `git::URL//DIRECTORY?ref=TAG`"
-                .to_owned())
-        })
+        is_url.then_some(Err(ModuleLoadError::UnknownScheme))
     }
 
     /// Returns the location as written in a stack, without the directory.
@@ -45,22 +65,17 @@ impl RemoteModule {
     }
 }
 
-fn parse_oci(reference: &str) -> Result<RemoteModule, String> {
+fn parse_oci(reference: &str) -> Result<RemoteModule, ModuleLoadError> {
     let (registry, name) = reference.split_once('/').unwrap_or((reference, ""));
     let has_version = name.contains([':', '@']);
     if registry.is_empty() || !has_version {
-        return Err(
-            "expected `oci://REGISTRY/NAME:TAG` or `oci://REGISTRY/NAME@sha256:DIGEST`".to_owned()
-        );
+        return Err(ModuleLoadError::InvalidOciSource);
     }
     Ok(RemoteModule::Oci(reference.to_owned()))
 }
 
-fn parse_git(rest: &str) -> Result<(RemoteModule, PathBuf), String> {
-    let help = "expected `git::URL//DIRECTORY?ref=TAG`";
-    let (location, reference) = rest
-        .rsplit_once("?ref=")
-        .ok_or_else(|| format!("the source has no tag or commit ({help})"))?;
+fn parse_git(rest: &str) -> Result<(RemoteModule, PathBuf), ModuleLoadError> {
+    let (location, reference) = rest.rsplit_once("?ref=").ok_or(ModuleLoadError::NoGitReference)?;
     // The slashes after the scheme do not start a directory.
     let start = location.find("://").map_or(0, |at| at + 3);
     let (url, dir) = match location[start..].split_once("//") {
@@ -70,11 +85,11 @@ fn parse_git(rest: &str) -> Result<(RemoteModule, PathBuf), String> {
     // Git would interpret a leading `-` as an option.
     let is_option = url.starts_with('-') || reference.starts_with('-');
     if url.is_empty() || reference.is_empty() || is_option {
-        return Err(help.to_owned());
+        return Err(ModuleLoadError::InvalidGitSource);
     }
     let is_inside = Path::new(dir).components().all(|part| matches!(part, Component::Normal(_)));
     if !is_inside {
-        return Err("the directory is outside the repository".to_owned());
+        return Err(ModuleLoadError::OutsideRepository);
     }
     let remote = RemoteModule::Git { url: url.to_owned(), reference: reference.to_owned() };
     Ok((remote, dir.into()))

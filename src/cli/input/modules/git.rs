@@ -5,6 +5,7 @@ use std::process::Stdio;
 
 use tokio::process::Command;
 
+use super::error::FetchError;
 use crate::wording::strip_url_credentials;
 
 /// The allowed git transports. Excludes `ext::`, which lets a source URL run an arbitrary program.
@@ -15,11 +16,12 @@ const KEPT_VARIABLES: [&str; 2] = ["GIT_CONFIG_PARAMETERS", "GIT_CONFIG_COUNT"];
 
 /// Checks out the `pinned` commit, or else `reference`, into a directory. Returns the commit ID.
 pub(super) async fn fetch(
-    (url, reference): (&str, &str),
+    url: &str,
+    reference: &str,
     pinned: Option<&str>,
     directory: &Path,
-) -> Result<String, String> {
-    let repository = tempfile::tempdir().map_err(|error| error.to_string())?;
+) -> Result<String, FetchError> {
+    let repository = tempfile::tempdir().map_err(FetchError::Setup)?;
     // In a hook, git exports variables such as GIT_INDEX_FILE, which point into the user's repository.
     let inherited =
         run_command(Command::new("git").args(["rev-parse", "--local-env-vars"])).await?;
@@ -27,7 +29,7 @@ pub(super) async fn fetch(
     let inherited: Vec<&str> =
         inherited.lines().filter(|name| !KEPT_VARIABLES.contains(name)).collect();
     let run =
-        async |arguments: &[&str]| git((repository.path(), directory), &inherited, arguments).await;
+        async |arguments: &[&str]| git(repository.path(), directory, &inherited, arguments).await;
     run(&["init", "--quiet", "--template="]).await?;
     let shallow = run(&[
         "fetch",
@@ -47,7 +49,7 @@ pub(super) async fn fetch(
             let is_fetched = run(&["cat-file", "-e", locked]).await.is_ok();
             if is_fetched { locked } else { "FETCH_HEAD" }
         }
-        (Err(message), None) => return Err(message),
+        (Err(error), None) => return Err(error),
     };
     let commit = run(&["rev-parse", &format!("{revision}^{{commit}}")]).await?;
     run(&["checkout", "--quiet", "--force", commit.trim(), "--", "."]).await?;
@@ -55,10 +57,11 @@ pub(super) async fn fetch(
 }
 
 async fn git(
-    (repository, directory): (&Path, &Path),
+    repository: &Path,
+    directory: &Path,
     unset: &[&str],
     arguments: &[&str],
-) -> Result<String, String> {
+) -> Result<String, FetchError> {
     let mut command = Command::new("git");
     for name in unset {
         command.env_remove(name);
@@ -76,9 +79,9 @@ async fn git(
 }
 
 /// Runs a git command, and returns its standard output or the first line of its error.
-async fn run_command(command: &mut Command) -> Result<String, String> {
+async fn run_command(command: &mut Command) -> Result<String, FetchError> {
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
-    let output = output.map_err(|error| format!("cannot run `git`: {error}"))?;
+    let output = output.map_err(FetchError::GitNotRun)?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     if output.status.success() {
         Ok(text(&output.stdout))
@@ -86,6 +89,6 @@ async fn run_command(command: &mut Command) -> Result<String, String> {
         let stderr_text = text(&output.stderr);
         // The remaining lines are advice that does not apply to stacks.
         let message = stderr_text.lines().find(|line| !line.is_empty()).unwrap_or("`git` failed");
-        Err(strip_url_credentials(message.trim_start_matches("fatal: ")))
+        Err(FetchError::GitFailed(strip_url_credentials(message.trim_start_matches("fatal: "))))
     }
 }

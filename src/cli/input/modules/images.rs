@@ -16,6 +16,23 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// The number of images that are checked at once.
 const CONCURRENT_CHECKS: usize = 8;
 
+/// The reason why it is unknown whether an image exists.
+#[derive(Debug, thiserror::Error)]
+enum ImageCheckError {
+    #[error("invalid image name: {0}")]
+    InvalidName(#[from] oci_client::ParseError),
+    #[error(transparent)]
+    Login(#[from] login::RegistryLoginError),
+    #[error("the registry did not respond within {}s", TIMEOUT.as_secs())]
+    Timeout,
+    #[error("{host} denied access. Check the repository's name, or run `docker login {host}`")]
+    Denied { host: String },
+    #[error("{host} responded with HTTP status {code}")]
+    HttpStatus { host: String, code: u16 },
+    #[error("{}", with_causes(.0))]
+    Registry(Box<OciDistributionError>),
+}
+
 /// Returns for each image whether it exists, or the reason why that is unknown.
 pub(crate) fn exist(images: &[&str]) -> Result<Vec<Result<bool, String>>, String> {
     // This fails harmlessly if a provider is already installed.
@@ -23,8 +40,8 @@ pub(crate) fn exist(images: &[&str]) -> Result<Vec<Result<bool, String>>, String
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| error.to_string())?;
     let checks = stream::iter(images).map(|image| async {
-        let timed_out = |_| format!("the registry did not respond within {}s", TIMEOUT.as_secs());
-        tokio::time::timeout(TIMEOUT, exists(image)).await.map_err(timed_out)?
+        let checked = tokio::time::timeout(TIMEOUT, exists(image)).await;
+        checked.unwrap_or(Err(ImageCheckError::Timeout)).map_err(|error| error.to_string())
     });
     let results = runtime.block_on(checks.buffered(CONCURRENT_CHECKS).collect());
     // A DNS lookup may still be running.
@@ -32,14 +49,13 @@ pub(crate) fn exist(images: &[&str]) -> Result<Vec<Result<bool, String>>, String
     Ok(results)
 }
 
-async fn exists(image: &str) -> Result<bool, String> {
-    let reference: Reference =
-        image.parse().map_err(|error| format!("invalid image name: {error}"))?;
+async fn exists(image: &str) -> Result<bool, ImageCheckError> {
+    let reference: Reference = image.parse()?;
     let protocol = registry::protocol(&reference);
     let auth = login::registry_auth(&reference, protocol.clone()).await?;
     let client = Client::new(ClientConfig { protocol, ..ClientConfig::default() });
     let absent = [OciErrorCode::ManifestUnknown, OciErrorCode::NameUnknown, OciErrorCode::NotFound];
-    let host = reference.registry();
+    let host = reference.registry().to_owned();
     match client.fetch_manifest_digest(&reference, &auth).await {
         Ok(_) => Ok(true),
         // Only a registry's own error code proves absence. A plain 404 may come from a proxy.
@@ -51,12 +67,10 @@ async fn exists(image: &str) -> Result<bool, String> {
         Err(
             OciDistributionError::UnauthorizedError { .. }
             | OciDistributionError::AuthenticationFailure(_),
-        ) => Err(format!(
-            "{host} denied access. Check the repository's name, or run `docker login {host}`"
-        )),
+        ) => Err(ImageCheckError::Denied { host }),
         Err(OciDistributionError::ServerError { code, .. }) => {
-            Err(format!("{host} responded with HTTP status {code}"))
+            Err(ImageCheckError::HttpStatus { host, code })
         }
-        Err(error) => Err(with_causes(&error)),
+        Err(error) => Err(ImageCheckError::Registry(Box::new(error))),
     }
 }

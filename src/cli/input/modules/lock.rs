@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
@@ -15,6 +15,18 @@ pub(super) const FILE: &str = "tsinfra.lock";
 const HEADER: &str = "# Pins the digests of the remote modules that these stacks use. Commit this file with the stacks.\n\
      # To update a module, remove its line.\n";
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LockFileError {
+    #[error("cannot read {path}: {error}")]
+    Read { path: PathBuf, error: io::Error },
+    #[error("invalid lock file {path}: {message}")]
+    Syntax { path: PathBuf, message: String },
+    #[error("{path} has an invalid digest for {module}; remove that line")]
+    InvalidDigest { path: PathBuf, module: String },
+    #[error("cannot write {path}: {error}")]
+    Write { path: PathBuf, error: io::Error },
+}
+
 #[derive(Debug)]
 pub(super) struct ModuleLockFile {
     path: PathBuf,
@@ -23,15 +35,15 @@ pub(super) struct ModuleLockFile {
 
 impl ModuleLockFile {
     /// Reads a directory's lock file. A missing file counts as empty.
-    pub(super) fn read(directory: &Path) -> Result<Self, String> {
+    pub(super) fn read(directory: &Path) -> Result<Self, LockFileError> {
         let path = directory.join(FILE);
-        let display_path = path.display();
         let digests: BTreeMap<String, String> = match fs::read_to_string(&path) {
-            Ok(text) => toml::from_str(&text).map_err(|error| {
-                format!("invalid lock file {display_path}: {}", error.message())
+            Ok(text) => toml::from_str(&text).map_err(|error| LockFileError::Syntax {
+                path: path.clone(),
+                message: error.message().to_owned(),
             })?,
             Err(error) if error.kind() == ErrorKind::NotFound => BTreeMap::new(),
-            Err(error) => return Err(format!("cannot read {display_path}: {error}")),
+            Err(error) => return Err(LockFileError::Read { path, error }),
         };
         // A digest becomes a directory name and an argument of git.
         let is_digest = |text: &str| {
@@ -42,10 +54,7 @@ impl ModuleLockFile {
             hex.len() >= 40 && hex.bytes().all(|byte| byte.is_ascii_hexdigit())
         };
         if let Some((name, _)) = digests.iter().find(|(_, digest)| !is_digest(digest)) {
-            return Err(format!(
-                "{display_path} has an invalid digest for {}; remove that line",
-                without_password(name)
-            ));
+            return Err(LockFileError::InvalidDigest { path, module: without_password(name) });
         }
         let digests =
             digests.into_iter().map(|(name, digest)| (without_password(&name), digest)).collect();
@@ -57,7 +66,7 @@ impl ModuleLockFile {
     }
 
     /// Pins a module's digest, and saves the file if it changed.
-    pub(super) fn pin(&mut self, name: &str, digest: &str) -> Result<(), String> {
+    pub(super) fn pin(&mut self, name: &str, digest: &str) -> Result<(), LockFileError> {
         if self.digest(name) == Some(digest) {
             return Ok(());
         }
@@ -74,7 +83,7 @@ impl ModuleLockFile {
             let permissions = fs::metadata(&self.path)?.permissions();
             atomic_file::replace(&self.path, text.as_bytes(), Some(permissions))
         };
-        write().map_err(|error| format!("cannot write {}: {error}", self.path.display()))
+        write().map_err(|error| LockFileError::Write { path: self.path.clone(), error })
     }
 }
 

@@ -16,25 +16,49 @@ const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 /// docker/docker-credential-helpers).
 const NOT_FOUND: &str = "credentials not found";
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RegistryLoginError {
+    #[error("the identity token for {registry} was not accepted: {reason}; log in again")]
+    TokenRejected { registry: String, reason: TokenExchangeError },
+    #[error("credential helper `{helper}` failed for {registry}: {message}")]
+    HelperFailed { helper: String, registry: String, message: String },
+    #[error("cannot read the credentials for {registry}: {error}")]
+    Unreadable { registry: String, error: CredentialRetrievalError },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TokenExchangeError {
+    #[error("{0}")]
+    Request(reqwest::Error),
+    #[error("the registry did not return a token endpoint")]
+    NoEndpoint,
+    #[error("the registry's token endpoint does not use HTTPS")]
+    InsecureEndpoint,
+    #[error("the response contains no token")]
+    NoToken,
+}
+
+impl From<reqwest::Error> for TokenExchangeError {
+    fn from(error: reqwest::Error) -> Self {
+        Self::Request(error.without_url())
+    }
+}
+
 /// Returns the credentials for pulling an artifact. Without stored credentials, the pull is anonymous.
 pub(super) async fn registry_auth(
     reference: &Reference,
     protocol: ClientProtocol,
-) -> Result<RegistryAuth, String> {
-    let registry = reference.registry();
-    let key =
-        if ["docker.io", "index.docker.io"].contains(&registry) { DOCKER_HUB } else { registry };
+) -> Result<RegistryAuth, RegistryLoginError> {
+    let registry = reference.registry().to_owned();
+    let is_docker_hub = matches!(registry.as_str(), "docker.io" | "index.docker.io");
+    let key = if is_docker_hub { DOCKER_HUB } else { &registry };
     match docker_credential::get_credential(key) {
         Ok(DockerCredential::UsernamePassword(name, password)) => {
             Ok(RegistryAuth::Basic(name, password))
         }
         Ok(DockerCredential::IdentityToken(token)) => {
             let exchanged = access_token(reference, protocol, &token).await;
-            exchanged.map_err(|reason| {
-                format!(
-                    "the identity token for {registry} was not accepted: {reason}; log in again"
-                )
-            })
+            exchanged.map_err(|reason| RegistryLoginError::TokenRejected { registry, reason })
         }
         Err(CredentialRetrievalError::HelperFailure { helper, stdout, stderr }) => {
             let message = stdout
@@ -45,7 +69,11 @@ pub(super) async fn registry_auth(
             if message.contains(NOT_FOUND) {
                 Ok(RegistryAuth::Anonymous)
             } else {
-                Err(format!("credential helper `{helper}` failed for {registry}: {message}"))
+                Err(RegistryLoginError::HelperFailed {
+                    helper,
+                    registry,
+                    message: message.to_owned(),
+                })
             }
         }
         // `HelperCommunicationError` means that the helper is not installed. A public module needs no login.
@@ -55,7 +83,7 @@ pub(super) async fn registry_auth(
             | CredentialRetrievalError::ConfigReadError
             | CredentialRetrievalError::HelperCommunicationError,
         ) => Ok(RegistryAuth::Anonymous),
-        Err(error) => Err(format!("cannot read the credentials for {registry}: {error}")),
+        Err(error) => Err(RegistryLoginError::Unreadable { registry, error }),
     }
 }
 
@@ -64,16 +92,11 @@ async fn access_token(
     reference: &Reference,
     protocol: ClientProtocol,
     refresh_token: &str,
-) -> Result<RegistryAuth, String> {
-    let describe_error = |error: reqwest::Error| error.without_url().to_string();
-    let client =
-        reqwest::Client::builder().redirect(Policy::none()).build().map_err(describe_error)?;
+) -> Result<RegistryAuth, TokenExchangeError> {
+    let client = reqwest::Client::builder().redirect(Policy::none()).build()?;
     let scheme = if protocol == ClientProtocol::Http { "http" } else { "https" };
-    let response = client
-        .get(format!("{scheme}://{}/v2/", reference.resolve_registry()))
-        .send()
-        .await
-        .map_err(describe_error)?;
+    let response =
+        client.get(format!("{scheme}://{}/v2/", reference.resolve_registry())).send().await?;
     let Some(challenge) = response.headers().get(WWW_AUTHENTICATE) else {
         return Ok(RegistryAuth::Anonymous);
     };
@@ -88,9 +111,9 @@ async fn access_token(
             .find(|(key, _)| key.eq_ignore_ascii_case(name))
             .map(|(_, value)| value.to_unescaped())
     };
-    let realm = parameter("realm").ok_or("the registry did not return a token endpoint")?;
+    let realm = parameter("realm").ok_or(TokenExchangeError::NoEndpoint)?;
     if !realm.starts_with("https://") && !realm.starts_with(&format!("{scheme}://")) {
-        return Err("the registry's token endpoint does not use HTTPS".to_owned());
+        return Err(TokenExchangeError::InsecureEndpoint);
     }
     let form = [
         ("grant_type", "refresh_token"),
@@ -104,15 +127,11 @@ async fn access_token(
         .post(realm)
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
         .body(form.join("&"));
-    let response = request
-        .send()
-        .await
-        .and_then(reqwest::Response::error_for_status)
-        .map_err(describe_error)?;
-    let body: Value = response.json().await.map_err(describe_error)?;
+    let response = request.send().await?.error_for_status()?;
+    let body: Value = response.json().await?;
     let token = body["access_token"]
         .as_str()
         .or(body["token"].as_str())
-        .ok_or("the response contains no token")?;
+        .ok_or(TokenExchangeError::NoToken)?;
     Ok(RegistryAuth::Bearer(token.to_owned()))
 }

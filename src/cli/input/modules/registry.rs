@@ -4,9 +4,11 @@ use std::fs;
 use std::path::{Component, Path};
 
 use oci_client::client::{ClientConfig, ClientProtocol};
+use oci_client::errors::OciDistributionError;
 use oci_client::manifest::{OciDescriptor, OciManifest};
 use oci_client::{Client, Reference};
 
+use super::error::FetchError;
 use super::login;
 use crate::language::FILE_BYTES_MAX;
 use crate::language::modules::FILE;
@@ -21,10 +23,10 @@ pub(super) async fn fetch(
     reference: &str,
     pinned: Option<&str>,
     directory: &Path,
-) -> Result<String, String> {
+) -> Result<String, FetchError> {
     let reference: Reference = reference
         .parse()
-        .map_err(|error| format!("invalid OCI reference `{reference}`: {error}"))?;
+        .map_err(|error| FetchError::InvalidReference { reference: reference.to_owned(), error })?;
     let reference = match pinned {
         Some(digest) => reference.clone_with_digest(digest.to_owned()),
         None => reference,
@@ -35,9 +37,9 @@ pub(super) async fn fetch(
         Client::new(ClientConfig { protocol: protocol(&reference), ..ClientConfig::default() });
     let auth = login::registry_auth(&reference, protocol(&reference)).await?;
     let pulled = client.pull_manifest(&reference, &auth).await;
-    let (manifest, digest) = pulled.map_err(|error| format!("{reference}: {error}"))?;
+    let (manifest, digest) = pulled.map_err(|error| pull_error(&reference, error))?;
     let OciManifest::Image(manifest) = manifest else {
-        return Err(format!("{reference} is an image index, not a module"));
+        return Err(FetchError::ImageIndex(reference.to_string()));
     };
     let mut has_module = false;
     for layer in manifest.layers.iter().take(FILES_MAX) {
@@ -46,26 +48,28 @@ pub(super) async fn fetch(
         let path = directory.join(name);
         let written =
             path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, text));
-        written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+        written.map_err(|error| FetchError::WriteFile { path, error })?;
         has_module |= Path::new(name) == Path::new(FILE);
     }
-    if has_module { Ok(digest) } else { Err(format!("{reference} does not contain `{FILE}`")) }
+    if has_module { Ok(digest) } else { Err(FetchError::NoModuleFile(reference.to_string())) }
 }
 
 async fn pull_layer(
     client: &Client,
     reference: &Reference,
     layer: &OciDescriptor,
-) -> Result<Vec<u8>, String> {
+) -> Result<Vec<u8>, FetchError> {
     if layer.size > FILE_BYTES_MAX as i64 {
-        return Err(format!(
-            "{reference} contains a file that exceeds the limit of {FILE_BYTES_MAX} bytes"
-        ));
+        return Err(FetchError::FileTooLarge(reference.to_string()));
     }
     let mut text = Vec::new();
     let pulled = client.pull_blob(reference, layer, &mut text).await;
-    pulled.map_err(|error| format!("{reference}: {error}"))?;
+    pulled.map_err(|error| pull_error(reference, error))?;
     Ok(text)
+}
+
+fn pull_error(reference: &Reference, error: OciDistributionError) -> FetchError {
+    FetchError::Registry { reference: reference.to_string(), error: Box::new(error) }
 }
 
 /// Returns the file name of an OCI layer, or `None` if the name is missing or would escape the module's directory.
