@@ -11,8 +11,8 @@ mod findings;
 pub mod keys;
 pub mod formatter;
 mod reader;
-pub mod modules;
 pub mod syntax;
+pub mod modules;
 pub mod check;
 
 use std::collections::BTreeSet;
@@ -20,6 +20,7 @@ use std::collections::BTreeSet;
 use diagnostics::Sources;
 pub use diagnostics::{Label, StackError, StackErrors};
 use findings::ErrorLog;
+pub use lookalikes::normalize_toml;
 use modules::ModuleFiles;
 pub use modules::ReadContext;
 use toml::de::DeTable;
@@ -50,9 +51,9 @@ pub fn read_with(
              editor";
         return Err(file_error(file_name, error.help(help)));
     }
-    let (mut findings, mut sources) = (ErrorLog::default(), Sources::new(file_name, text));
+    let (findings, mut sources) = (ErrorLog::default(), Sources::new(file_name, text));
     let normalized = normalize_toml(text);
-    let recovered = syntax::recover_syntax(&normalized, &mut findings);
+    let recovered = syntax::recover_syntax(&normalized, &findings);
     let (document, _) = DeTable::parse_recoverable(&recovered);
     let (mut entries, mut module_names) = (document.into_inner(), BTreeSet::new());
     let input_names = modules::input_names(&context.inputs, &entries);
@@ -61,21 +62,15 @@ pub fn read_with(
     if modules::needs_expansion(&entries, &recovered) || !context.inputs.is_empty() {
         files = ModuleFiles::load(&recovered, context);
         (entries, module_names, output_hosts) =
-            modules::expand(entries, context, &files, &mut sources, &mut findings);
+            modules::expand(entries, context, &files, &mut sources, &findings);
     }
-    let mut stack = syntax::read(&entries, &mut findings);
+    let mut stack = syntax::read(&entries, &findings);
     stack.modules = module_names;
     stack.inputs = input_names;
     stack.output_hosts = output_hosts;
-    check::check(&stack, &mut findings);
+    check::check(&stack, &findings);
     let errors = findings.into_errors();
     if errors.is_empty() { Ok(stack) } else { Err(StackErrors::from_sources(sources, errors)) }
-}
-
-/// Removes a Markdown fence and replaces typographic characters in a stack, module or inputs file. Preserves all byte
-/// offsets.
-pub fn normalize_toml(text: &str) -> String {
-    lookalikes::normalize(&lookalikes::strip_fence(text)).into_owned()
 }
 
 pub fn read_bytes(file_name: &str, bytes: &[u8]) -> Result<Stack, StackErrors> {

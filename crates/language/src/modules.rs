@@ -24,10 +24,11 @@ use address::{ClientAddress, StackLocation};
 use call::ModuleCall;
 pub use external_inputs::ExternalInput;
 pub(super) use external_inputs::input_names;
-pub use files::ModuleFiles;
+use files::ModuleText;
+pub use files::{FILE, ModuleFiles, ReadContext, no_fetch};
 pub use page::reference_page;
-use scope::{ExpressionScope, Inputs};
-use source::RemoteModule;
+use scope::{BYTES_MAX, ExpressionScope, Inputs};
+
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 use tree::TomlNode;
@@ -35,45 +36,15 @@ use tsinfra_model::wording::summarize_names;
 
 use crate::diagnostics::{Sources, StackError, quoted};
 use crate::findings::ErrorLog;
-use crate::names;
-use crate::syntax::parse_errors;
 
-/// The name of the file that defines a module in its directory.
-pub const FILE: &str = "module.toml";
+use crate::syntax::parse_errors;
 
 const DEPTH_MAX: usize = 16;
 
 const INSTANCES_MAX: usize = 10_000;
 
-/// The maximum size of a stack in bytes, after expanding all modules and expressions.
-const BYTES_MAX: usize = 32 * 1024 * 1024;
-
 /// The number of invalid expressions at which evaluation stops, because each "did you mean" hint searches all names.
 const ERRORS_MAX: usize = 100;
-
-/// Everything that reading a stack needs besides its own file.
-pub struct ReadContext<'a> {
-    /// The base directory for relative module paths.
-    pub dir: PathBuf,
-    pub read: &'a dyn Fn(&Path) -> Result<String, String>,
-    /// Fetches a remote module and returns its local directory, or an error message.
-    pub fetch: &'a dyn Fn(&RemoteModule) -> Result<PathBuf, String>,
-    /// The input values set outside the stack file, such as with `--set`. For duplicate names, the last value wins.
-    pub inputs: Vec<ExternalInput>,
-}
-
-pub fn no_fetch(_: &RemoteModule) -> Result<PathBuf, String> {
-    Err("fetching remote modules is not available here".to_owned())
-}
-
-impl ReadContext<'_> {
-    /// Creates a context without files, network or inputs.
-    pub fn none() -> ReadContext<'static> {
-        let read: &dyn Fn(&Path) -> Result<String, String> =
-            &|_| Err("modules require a stack that is read from a file".to_owned());
-        ReadContext { dir: PathBuf::new(), read, fetch: &no_fetch, inputs: Vec::new() }
-    }
-}
 
 /// The expanded declarations of a stack or a module.
 #[derive(Default)]
@@ -105,7 +76,7 @@ pub(super) fn expand<'t>(
     context: &'t ReadContext<'_>,
     files: &'t ModuleFiles,
     sources: &mut Sources,
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) -> (DeTable<'t>, BTreeSet<String>, BTreeMap<String, String>) {
     let mut expander = ModuleExpander {
         files,
@@ -119,7 +90,7 @@ pub(super) fn expand<'t>(
         is_aborted: false,
     };
     let given = external_inputs::parse_inputs(&context.inputs, &entries, expander.sources);
-    let inputs = expander.resolve_inputs(&mut entries, given, &(0..0));
+    let inputs = input_spec::resolve_values(&mut entries, given, &(0..0), findings);
     let level = ModuleLevel { prefix: String::new(), dir: context.dir.clone(), chain: Vec::new() };
     // A stack cannot have outputs. Keep them so that the parser reports the error.
     let outputs = entries.remove_entry("outputs");
@@ -143,7 +114,7 @@ pub(super) fn expand<'t>(
 struct ModuleExpander<'a, 't> {
     files: &'t ModuleFiles,
     sources: &'a mut Sources,
-    findings: &'a mut ErrorLog,
+    findings: &'a ErrorLog,
     /// The qualified names of the module instances so far.
     instance_names: BTreeSet<String>,
     location: StackLocation,
@@ -209,9 +180,10 @@ impl<'t> ModuleExpander<'_, 't> {
         });
         scope.clusters = Some(addresses.collect());
         outputs.iter_mut().for_each(|(_, value)| self.interpolate(value, &scope));
-        let used = scope.clusters.into_iter().flatten().filter(|(_, it)| it.is_used.get());
+        let used =
+            scope.clusters.into_iter().flatten().filter(|(_, address)| address.is_used.get());
         self.output_hosts
-            .extend(used.map(|(name, it)| (format!("{}{name}", scope.prefix), it.host)));
+            .extend(used.map(|(name, address)| (format!("{}{name}", scope.prefix), address.host)));
     }
 
     /// Expands the module calls in one stack or module. A call that uses another call's outputs is expanded after that call.
@@ -256,7 +228,7 @@ impl<'t> ModuleExpander<'_, 't> {
         let input_size: usize = call
             .inputs
             .iter()
-            .map(|(name, it)| name.len() + tree::estimated_size(it.get_ref()))
+            .map(|(name, input)| name.len() + tree::estimated_size(input.get_ref()))
             .sum();
         let mut instances = Vec::new();
         for (key, value) in call::for_each_entries(&each, self.findings) {
@@ -291,17 +263,22 @@ impl<'t> ModuleExpander<'_, 't> {
             return none;
         }
         let Some(source) = &call.source else { return none };
-        let dir = match self.files.resolve_dir(&level.dir, &source.0) {
+        let dir = match self.files.resolve_dir(&level.dir, source.get_ref()) {
             Ok(dir) => dir,
             Err(reason) => {
                 let message = format!("cannot read module {}: {reason}", quoted(&call.name));
-                let error = StackError::new(message).label(source.1.clone(), "cannot be read");
+                let error = StackError::new(message).label(source.span(), "cannot be read");
                 self.findings.report_module_error(error);
                 return none;
             }
         };
         let Some((mut entries, span)) = self.read_module(call, &dir, level) else { return none };
-        let inputs = self.resolve_inputs(&mut entries, call.inputs.clone(), &call.span);
+        let inputs = input_spec::resolve_values(
+            &mut entries,
+            call.inputs.clone(),
+            &call.span,
+            self.findings,
+        );
         let mut chain = level.chain.clone();
         chain.push(dir.clone());
         let inner = ModuleLevel { prefix: format!("{path}."), dir, chain };
@@ -333,7 +310,7 @@ impl<'t> ModuleExpander<'_, 't> {
         dir: &Path,
         level: &ModuleLevel,
     ) -> Option<(DeTable<'t>, Range<usize>)> {
-        let (_, span) = call.source.as_ref()?;
+        let span = &call.source.as_ref()?.span();
         let error_at_source = |message: String, label: &str, help: &str| {
             StackError::new(message).label(span.clone(), label).help(help)
         };
@@ -356,7 +333,7 @@ impl<'t> ModuleExpander<'_, 't> {
             ));
             return None;
         }
-        let [text, normalized] = match self.files.get(dir) {
+        let ModuleText { original: text, normalized } = match self.files.get(dir) {
             Ok(texts) => texts,
             Err(reason) => {
                 let message = format!("cannot read module {}: {reason}", quoted(&call.name));
@@ -371,22 +348,12 @@ impl<'t> ModuleExpander<'_, 't> {
         let (document, errors) = DeTable::parse_recoverable(normalized);
         for (error, affected) in parse_errors::describe_errors(normalized, &errors) {
             let error = tree::shift_error(error, start);
-            self.findings.unrecovered_syntax(error, affected.start + start..affected.end + start);
+            self.findings
+                .report_unrecovered_syntax(error, affected.start + start..affected.end + start);
         }
         let entries = tree::shift_table(document.into_inner(), start);
         tables::check_module_tables(&entries, self.findings);
         Some((entries, start..start + text.len().min(1)))
-    }
-
-    /// Resolves the values of the inputs that a stack or module declares.
-    fn resolve_inputs(
-        &mut self,
-        entries: &mut DeTable<'t>,
-        given: BTreeMap<String, TomlNode<'t>>,
-        call_site: &Range<usize>,
-    ) -> Inputs<'t> {
-        let declared = entries.remove_entry("inputs");
-        input_spec::resolve_values(declared, given, call_site, self.findings)
     }
 
     /// Replaces all expressions in a value with their results.
@@ -476,9 +443,4 @@ impl<'t> ModuleExpander<'_, 't> {
         }
         Some(())
     }
-}
-
-/// Validates a module name, which becomes part of object names.
-fn validate_name(name: &str) -> Result<(), String> {
-    names::dns_label(name)
 }

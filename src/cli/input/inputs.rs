@@ -36,12 +36,16 @@ pub(crate) struct InputOptions {
     pub(crate) inputs: Vec<PathBuf>,
 }
 
-fn parse_assignment(text: &str) -> Result<(String, String), String> {
+#[derive(Debug, thiserror::Error)]
+#[error("expected NAME=VALUE, such as nodes=5")]
+struct InvalidAssignment;
+
+fn parse_assignment(text: &str) -> Result<(String, String), InvalidAssignment> {
     match text.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => {
             Ok((name.trim().to_owned(), value.trim().to_owned()))
         }
-        _ => Err("expected NAME=VALUE, such as nodes=5".to_owned()),
+        _ => Err(InvalidAssignment),
     }
 }
 
@@ -52,16 +56,18 @@ impl InputOptions {
         &self,
     ) -> Result<(Vec<ExternalInput>, BTreeMap<String, String>), CommandError> {
         let variable = |(name, value): (String, String)| {
-            let from = name.clone();
+            let origin = name.clone();
             let name = name.strip_prefix(ENV_PREFIX)?.to_owned();
-            Some(ExternalInput { name, parse_value: value, origin: from, is_global: true })
+            Some(ExternalInput { name, value, origin, is_global: true })
         };
-        let text = |it: std::ffi::OsString| it.into_string().ok();
-        let variables = std::env::vars_os().filter_map(|(name, it)| Some((text(name)?, text(it)?)));
+        let text = |raw: std::ffi::OsString| raw.into_string().ok();
+        let variables =
+            std::env::vars_os().filter_map(|(name, value)| Some((text(name)?, text(value)?)));
         let mut values: Vec<ExternalInput> = variables.filter_map(variable).collect();
         values.sort_by(|one, other| one.name.cmp(&other.name));
-        let digest =
-            |it: &ExternalInput| (format!("${}", it.origin), digest_of(it.parse_value.as_bytes()));
+        let digest = |input: &ExternalInput| {
+            (format!("${}", input.origin), digest_of(input.value.as_bytes()))
+        };
         let mut digests: BTreeMap<String, String> = values.iter().map(digest).collect();
         for file in &self.inputs {
             let bytes = read(file)?;
@@ -70,7 +76,7 @@ impl InputOptions {
         }
         values.extend(self.set.iter().map(|(name, value)| ExternalInput {
             name: name.clone(),
-            parse_value: value.clone(),
+            value: value.clone(),
             origin: format!("--set {name}"),
             is_global: false,
         }));
@@ -81,17 +87,17 @@ impl InputOptions {
     /// sources, so they always match.
     pub(crate) fn first_mismatch(&self, plan: &Plan) -> Option<String> {
         let Plan { basis, called, .. } = plan;
-        let has_arg = |arg: &str| called.connection_args.iter().any(|it| it == arg);
+        let has_arg = |arg: &str| called.connection_args.iter().any(|given| given == arg);
         let has_file = |file: &&PathBuf| {
             let digest = read(file).map(|bytes| digest_of(&bytes));
             has_arg(&file.display().to_string())
-                || digest.is_ok_and(|digest| basis.sources.values().any(|it| *it == digest))
+                || digest.is_ok_and(|digest| basis.sources.values().any(|source| *source == digest))
         };
         let has_assignment = |(name, value): &&(String, String)| {
             [value, HIDDEN].iter().any(|value| has_arg(&format!("{name}={value}")))
         };
-        let file = self.inputs.iter().find(|it| !has_file(it));
-        let assignment = self.set.iter().find(|it| !has_assignment(it));
+        let file = self.inputs.iter().find(|file| !has_file(file));
+        let assignment = self.set.iter().find(|assignment| !has_assignment(assignment));
         let file = file.map(|file| format!("--inputs {}", file.display()));
         let mismatch = file.or(assignment.map(|(name, _)| format!("--set {name}=...")));
         mismatch.filter(|_| !basis.sources.is_empty())
@@ -103,8 +109,9 @@ impl InputOptions {
             self.inputs.iter().map(|file| ["--inputs".to_owned(), file.display().to_string()]);
         let set = self.set.iter().map(|(name, value)| {
             let unquoted = value.trim_matches(['"', '\'']);
-            let is_secret = |it: &&str| {
-                unquoted.contains(it) || unquoted.len() > SHORT_VALUE_LEN && it.contains(unquoted)
+            let is_secret = |secret: &&str| {
+                unquoted.contains(secret)
+                    || unquoted.len() > SHORT_VALUE_LEN && secret.contains(unquoted)
             };
             let value = if secrets.iter().any(is_secret) { HIDDEN } else { value };
             ["--set".to_owned(), format!("{name}={value}")]
@@ -139,7 +146,7 @@ fn parse_inputs_file(path: &Path, bytes: &[u8]) -> Result<Vec<ExternalInput>, Co
     })?;
     let values = table.get_ref().iter().map(|(name, value)| ExternalInput {
         name: name.get_ref().clone().into_owned(),
-        parse_value: inline_value(value, &text),
+        value: inline_value(value, &text),
         origin: display_path.clone(),
         is_global: false,
     });

@@ -117,7 +117,7 @@ fn parse_stack(
         texts.borrow_mut().entry(path.to_owned()).or_insert_with(|| read_module(path)).clone()
     };
     let modules = ModuleCache::new(&directory_of(path));
-    let fetch = |remote: &RemoteModule| modules.fetch(remote);
+    let fetch = |remote: &RemoteModule| Ok(modules.fetch(remote)?);
     let context = ReadContext { dir: directory_of(path), read: &read, fetch: &fetch, inputs };
     let mut stack = language::read_bytes_with(&name, bytes, &context).map_err(|errors| {
         if path.ends_with("module.toml") {CommandError::new(
@@ -133,14 +133,19 @@ fn parse_stack(
         extra_args: Vec::new(),
     };
     let digest = digest(bytes, &context);
-    let mut add =
-        |path: &Path, bytes: &[u8]| sources.insert(path.display().to_string(), digest_of(bytes));
+    let mut add = |path: &Path, bytes: &[u8]| {
+        sources.insert(path.display().to_string(), digest_of(bytes));
+    };
     add(path, bytes);
     for (path, text) in texts.borrow().iter() {
-        text.iter().for_each(|text| drop(add(path, text.as_bytes())));
+        if let Ok(text) = text {
+            add(path, text.as_bytes());
+        }
     }
-    if let Some(lock) = modules.lock_file() {
-        std::fs::read(&lock).iter().for_each(|bytes| drop(add(&lock, bytes)));
+    if let Some(lock) = modules.lock_file()
+        && let Ok(bytes) = std::fs::read(&lock)
+    {
+        add(&lock, &bytes);
     }
     // Standard input and pipes cannot be read again.
     sources.retain(|name, _| name.starts_with('$') || Path::new(name).is_file());

@@ -12,7 +12,7 @@ use tsinfra_model::wording::count;
 use crate::diagnostics::StackError;
 use crate::findings::ErrorLog;
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     for cluster in stack.clusters.values() {
         for pool in cluster.pools.values() {
             check_role(cluster, pool, findings);
@@ -23,7 +23,9 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
         }
         match driver(cluster.engine).info().voters_count() {
             None if has_control(cluster.engine) => check_control(cluster, findings),
-            None => drop(bootstrap_pool(cluster, findings)),
+            None => {
+                bootstrap_pool(cluster, findings);
+            }
             Some(voters) => check_voter_count(cluster, voters.key.name, findings),
         }
         check_replication(cluster, findings);
@@ -32,7 +34,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
 }
 
 /// Checks that the cluster has no more members than the database can list.
-fn check_size(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_size(cluster: &Cluster, findings: &ErrorLog) {
     let members: u64 = cluster.pools.values().map(|pool| u64::from(pool.nodes)).sum();
     if let Some(limit) = driver(cluster.engine).info().max_members.filter(|limit| members > *limit)
     {
@@ -64,13 +66,13 @@ fn all_roles_valid(cluster: &Cluster, findings: &ErrorLog) -> bool {
         && cluster.pools.values().all(|pool| is_key_valid(cluster, pool, "role", findings))
 }
 
-fn check_role(cluster: &Cluster, pool: &Pool, findings: &mut ErrorLog) {
+fn check_role(cluster: &Cluster, pool: &Pool, findings: &ErrorLog) {
     let path = ["cluster", &cluster.name, "pool", &pool.name, "role"];
     if !is_key_valid(cluster, pool, "role", findings) {
         return;
     }
     let engine = driver(cluster.engine);
-    let supported: Vec<Role> = engine.info().roles.iter().map(|it| it.role).collect();
+    let supported: Vec<Role> = engine.info().roles.iter().map(|known| known.role).collect();
     let error = unsupported_role(cluster.engine, pool.role, &supported, findings.value_span(&path));
     if let Some(error) = error {
         findings.report_conflict(error);
@@ -79,7 +81,7 @@ fn check_role(cluster: &Cluster, pool: &Pool, findings: &mut ErrorLog) {
 }
 
 /// Checks the pool's memory against the minimum for its role, or against the lowest minimum if the role is invalid.
-fn check_memory(cluster: &Cluster, pool: &Pool, findings: &mut ErrorLog) {
+fn check_memory(cluster: &Cluster, pool: &Pool, findings: &ErrorLog) {
     let path = ["cluster", &cluster.name, "pool", &pool.name, "resources", "memory"];
     let is_engine_valid = findings.is_valid(&["cluster", &cluster.name, "engine"]);
     let is_role_valid = is_key_valid(cluster, pool, "role", findings);
@@ -109,7 +111,7 @@ pub fn unsupported_role(
     if supported.contains(&role) {
         return None;
     }
-    let list: Vec<String> = supported.iter().map(|it| format!("`{it}`")).collect();
+    let list: Vec<String> = supported.iter().map(|role| format!("`{role}`")).collect();
     let error =
         StackError::new(format!("engine {} does not support role `{role}`", engine.describe()))
             .label(span, "unsupported role")
@@ -119,11 +121,11 @@ pub fn unsupported_role(
 
 /// True if the database engine supports the `control` role: nodes that hold only metadata.
 fn has_control(engine: EngineKind) -> bool {
-    driver(engine).info().roles.iter().any(|it| it.role == Role::Control)
+    driver(engine).info().roles.iter().any(|known| known.role == Role::Control)
 }
 
 /// Checks that there is exactly one control pool, with an odd number of members.
-fn check_control(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_control(cluster: &Cluster, findings: &ErrorLog) {
     let pools = pools_with_role(cluster, Role::Control, findings);
     let Some(first) = pools.first() else {
         report_missing_pool(cluster, "control", "config", "stores its metadata", findings);
@@ -160,7 +162,7 @@ fn check_control(cluster: &Cluster, findings: &mut ErrorLog) {
 }
 
 /// Returns the pool that bootstraps the cluster. Reports an error if no pool or more than one pool qualifies.
-fn bootstrap_pool<'a>(cluster: &'a Cluster, findings: &mut ErrorLog) -> Option<&'a Pool> {
+fn bootstrap_pool<'a>(cluster: &'a Cluster, findings: &ErrorLog) -> Option<&'a Pool> {
     if !all_roles_valid(cluster, findings) {
         return None;
     }
@@ -198,7 +200,7 @@ fn bootstrap_pool<'a>(cluster: &'a Cluster, findings: &mut ErrorLog) -> Option<&
 fn two_mixed_pools_help(engine: EngineKind) -> String {
     let roles = driver(engine).info().roles;
     let others = [Role::Storage, Role::Compute].into_iter();
-    let others = others.filter(|role| roles.iter().any(|it| it.role == *role));
+    let others = others.filter(|role| roles.iter().any(|known| known.role == *role));
     let others: Vec<String> = others.map(|role| format!("`{role}`")).collect();
     let mut fixes = Vec::new();
     if !others.is_empty() {
@@ -212,7 +214,7 @@ fn two_mixed_pools_help(engine: EngineKind) -> String {
 }
 
 /// Checks that the pool that bootstraps the cluster has a pod for each metadata quorum member. `key` sets the quorum size.
-fn check_voter_count(cluster: &Cluster, key: &str, findings: &mut ErrorLog) {
+fn check_voter_count(cluster: &Cluster, key: &str, findings: &ErrorLog) {
     let Some(first) = bootstrap_pool(cluster, findings) else { return };
     let (voter, member) = (driver(cluster.engine).info().terms.voter, member_term(cluster));
     if cluster.voters > first.nodes && is_key_valid(cluster, first, "nodes", findings) {
@@ -229,7 +231,7 @@ fn check_voter_count(cluster: &Cluster, key: &str, findings: &mut ErrorLog) {
 }
 
 /// Checks that a cluster has at least one data-bearing node, and that no replication factor exceeds the number of those nodes.
-fn check_replication(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_replication(cluster: &Cluster, findings: &ErrorLog) {
     if !findings.is_reachable(&["cluster", &cluster.name, "pool"]) {
         return;
     }
@@ -309,7 +311,7 @@ fn max_replicas(key: &CountKey, data_members: u32) -> Option<u32> {
 /// Returns the engine's term for a data-bearing member.
 fn member_term(cluster: &Cluster) -> &'static str {
     let roles = driver(cluster.engine).info().roles;
-    roles.iter().find(|it| it.role.stores_data()).map_or("member", |it| it.title)
+    roles.iter().find(|known| known.role.stores_data()).map_or("member", |known| known.title)
 }
 
 fn format_members_store(members: u32) -> String {
@@ -321,7 +323,7 @@ fn report_missing_pool(
     role: &str,
     example: &str,
     purpose: &str,
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) {
     if !all_roles_valid(cluster, findings) {
         return;
@@ -331,4 +333,37 @@ fn report_missing_pool(
         .label(findings.value_span(&["cluster", name]), format!("needs a `{role}` pool"))
         .help(format!("add `[cluster.{name}.pool.{example}]` with `role = \"{role}\"`"));
     findings.report_conflict(error);
+}
+
+/// The most database pods that all modules together may declare, because a few lines of `for_each` can multiply pods by accident.
+/// Pods that the stack file declares directly do not count.
+const MODULE_MEMBERS_MAX: u64 = 10_000;
+
+/// Reports an error at the pool that takes the total number of pods in modules over [`MODULE_MEMBERS_MAX`].
+pub(super) fn check_module_total(stack: &Stack, findings: &ErrorLog) {
+    let is_in_module = |name: &str| {
+        name.rsplit_once('.').is_some_and(|(module, _)| stack.modules.contains(module))
+    };
+    let (mut members, mut exceeded_at) = (0, None);
+    for cluster in stack.clusters.values().filter(|cluster| is_in_module(&cluster.name)) {
+        for pool in cluster.pools.values() {
+            members += u64::from(pool.nodes);
+            if members > MODULE_MEMBERS_MAX && exceeded_at.is_none() {
+                exceeded_at = Some(findings.value_span(&[
+                    "cluster",
+                    &cluster.name,
+                    "pool",
+                    &pool.name,
+                    "nodes",
+                ]));
+            }
+        }
+    }
+    if let Some(span) = exceeded_at {
+        let message = format!(
+            "the modules declare {members} members in total (the limit is {MODULE_MEMBERS_MAX})"
+        );
+        let error = StackError::new(message).label(span, "limit exceeded here");
+        findings.report_module_error(error.help("split the stack into smaller stacks"));
+    }
 }

@@ -14,7 +14,7 @@ use crate::findings::ErrorLog;
 /// The maximum length of a database setting's value, in bytes. All of a pod's settings must fit in its manifest.
 const VALUE_BYTES_MAX: usize = 4096;
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     let mut by_engine = BTreeMap::new();
     for cluster in stack.clusters.values() {
         let engine = cluster.engine.as_str();
@@ -52,7 +52,7 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
 
 /// Rejects options that cannot work if tsinfra runs SQL through the database's CLI inside a pod. `connect` bypasses the pods, and
 /// TLS is rejected because it is unknown how the CLI presents a certificate.
-fn check_commands(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_commands(cluster: &Cluster, findings: &ErrorLog) {
     let (engine, title) = (driver(cluster.engine), cluster.engine.title());
     let engine_path = ["cluster", &cluster.name, cluster.engine.as_str()];
     if let Some(key) = engine.info().insecure_key.filter(|_| !engine.info().supports_certificates)
@@ -77,7 +77,7 @@ fn check_commands(cluster: &Cluster, findings: &mut ErrorLog) {
 
 /// Rejects `credentials` if the engine uses client certificates or no authentication, because the database then never checks a
 /// password.
-fn check_certificates(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_certificates(cluster: &Cluster, findings: &ErrorLog) {
     if driver(cluster.engine).info().insecure_key.is_none() || cluster.credentials.is_none() {
         return;
     }
@@ -100,13 +100,13 @@ fn check_certificates(cluster: &Cluster, findings: &mut ErrorLog) {
 }
 
 /// Rejects `durability` if the engine does not support that key, or if a database setting contradicts its value.
-fn check_durability(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_durability(cluster: &Cluster, findings: &ErrorLog) {
     let Some(declared) = cluster.durability else { return };
     let path = ["cluster", &cluster.name, "durability"];
     let info = driver(cluster.engine).info();
     if let Some((engine, name)) = info.replication.zip(info.durability_setting) {
-        let tables =
-            std::iter::once(&cluster.settings).chain(cluster.pools.values().map(|it| &it.settings));
+        let tables = std::iter::once(&cluster.settings)
+            .chain(cluster.pools.values().map(|pool| &pool.settings));
         let mut values = tables.filter_map(|settings| settings.get(name));
         if let Some(value) = values.find(|value| engine.durability(&|_| Some(value)) != declared) {
             let message = format!(
@@ -129,7 +129,7 @@ fn check_durability(cluster: &Cluster, findings: &mut ErrorLog) {
 }
 
 /// Rejects `migration_speed` if the engine cannot limit migrations.
-fn check_migration_speed(cluster: &Cluster, findings: &mut ErrorLog) {
+fn check_migration_speed(cluster: &Cluster, findings: &ErrorLog) {
     let is_supported = driver(cluster.engine).limit_migration(&cluster.settings, None).is_some();
     if cluster.migration_speed.is_some() && !is_supported {
         let path = ["cluster", &cluster.name, "migration_speed"];
@@ -150,7 +150,7 @@ fn check_secrets(
     known: &KnownSettings,
     secrets: &BTreeMap<String, SecretKey>,
     path: &[&str],
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) {
     let engine = driver(cluster.engine);
     let mut others = BTreeMap::new();
@@ -159,7 +159,7 @@ fn check_secrets(
         let durability = engine.info().durability_setting;
         let mut needed = fixed.chain(durability).chain(engine.info().region_limit_setting);
         let value = secret.to_string();
-        if needed.any(|it| it.eq_ignore_ascii_case(name))
+        if needed.any(|setting| setting.eq_ignore_ascii_case(name))
             || engine.check_setting_value(name, &value).is_err()
         {
             let path = [path, &[name]].concat();
@@ -180,7 +180,7 @@ fn check_settings(
     known: &KnownSettings,
     settings: &BTreeMap<String, String>,
     path: &[&str],
-    findings: &mut ErrorLog,
+    findings: &ErrorLog,
 ) {
     let reserved = driver(cluster.engine).info().reserved_settings;
     for (name, value) in settings {
@@ -225,7 +225,7 @@ fn check_settings(
 }
 
 /// Rejects setting values that are too long or contain newlines or other control characters, regardless of the engine.
-fn check_values(settings: &BTreeMap<String, String>, path: &[&str], findings: &mut ErrorLog) {
+fn check_values(settings: &BTreeMap<String, String>, path: &[&str], findings: &ErrorLog) {
     for (name, value) in settings {
         let mut path = path.to_vec();
         path.push(name);
@@ -249,4 +249,16 @@ fn invalid_value_reason(value: &str) -> Option<&'static str> {
         return Some("contains control characters");
     }
     (value.len() > VALUE_BYTES_MAX).then_some("is longer than 4096 bytes")
+}
+
+/// Rejects `metrics` if a setting prevents Prometheus from scraping the members.
+pub(super) fn check_metrics(stack: &Stack, findings: &ErrorLog) {
+    for cluster in stack.clusters.values().filter(|cluster| cluster.metrics.is_some()) {
+        let Some(why) = cluster.pools.values().find_map(|pool| cluster.exporter(pool).err()) else {
+            continue;
+        };
+        let span = findings.key_span(&["cluster", &cluster.name, "metrics"]);
+        let error = StackError::new(format!("`metrics` cannot work, because {}", why.reason));
+        findings.report_conflict(error.label(span, "conflicts with a setting").help(why.help));
+    }
 }

@@ -13,7 +13,7 @@ const STACK_NAME_MAX: usize = 44;
 /// The largest stack that a CronJob stores, in bytes of JSON. Compressed, it must fit in 256 KiB of annotations.
 const STORED_BYTES_MAX: usize = 1024 * 1024;
 
-pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
+pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     for backup in stack.backups.values() {
         let path = |key| ["backup", backup.name.as_str(), key];
         if backup.schedule.is_some() {
@@ -23,11 +23,14 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
             continue;
         }
         require(stack, Repair::Drill, &path("drill"), findings);
-        let pools =
-            stack.clusters.get(&backup.cluster).into_iter().flat_map(|it| it.pools.values());
+        let pools = stack
+            .clusters
+            .get(&backup.cluster)
+            .into_iter()
+            .flat_map(|cluster| cluster.pools.values());
         let is_local = pools
-            .flat_map(|it| it.tiers())
-            .any(|it| stack.storage.get(&it).is_some_and(|it| it.is_local()));
+            .flat_map(|pool| pool.tiers())
+            .any(|name| stack.storage.get(&name).is_some_and(|tier| tier.is_local()));
         if is_local
             && !findings.is_set(&path("drill_path"))
             && findings.is_reachable(&path("drill_path"))
@@ -43,12 +46,14 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
     }
     for cluster in stack.clusters.values() {
         for pool in cluster.pools.values() {
-            for (content, storage) in pool.storage().filter(|(_, it)| it.max_size.is_some()) {
+            for (content, storage) in
+                pool.storage().filter(|(_, storage)| storage.max_size.is_some())
+            {
                 let mut path = vec!["cluster", &cluster.name, "pool", &pool.name, "storage"];
                 path.extend((content != VolumeContent::Data).then(|| content.as_str()));
                 path.push("max_size");
                 require(stack, Repair::ExpandVolumes, &path, findings);
-                check_ceiling(stack, storage, &path, findings);
+                check_max_size(stack, storage, &path, findings);
             }
         }
     }
@@ -70,14 +75,14 @@ pub(super) fn check(stack: &Stack, findings: &mut ErrorLog) {
     }
 }
 
-fn report(path: &[&str], message: &str, help: &str, findings: &mut ErrorLog) {
+fn report(path: &[&str], message: &str, help: &str, findings: &ErrorLog) {
     findings.report_conflict(
         StackError::new(message).label(findings.key_span(path), "cannot take effect").help(help),
     );
 }
 
 /// Reports the key at `path` unless unattended runs may do `repair`.
-fn require(stack: &Stack, repair: Repair, path: &[&str], findings: &mut ErrorLog) {
+fn require(stack: &Stack, repair: Repair, path: &[&str], findings: &ErrorLog) {
     let key = path.last().copied().unwrap_or_default();
     match &stack.unattended {
         None if findings.is_reachable(&["unattended"]) => {
@@ -85,7 +90,10 @@ fn require(stack: &Stack, repair: Repair, path: &[&str], findings: &mut ErrorLog
                 format!("add an `[unattended]` table with `image` and `allow = [\"{repair}\"]`");
             report(path, &format!("`{key}` requires `[unattended]`"), &help, findings);
         }
-        Some(it) if !it.allow.contains(&repair) && findings.is_valid(&["unattended", "allow"]) => {
+        Some(unattended)
+            if !unattended.allow.contains(&repair)
+                && findings.is_valid(&["unattended", "allow"]) =>
+        {
             let help = format!("add `\"{repair}\"` to `allow`, or remove `{key}`");
             report(
                 path,
@@ -98,7 +106,7 @@ fn require(stack: &Stack, repair: Repair, path: &[&str], findings: &mut ErrorLog
     }
 }
 
-fn check_ceiling(stack: &Stack, storage: &Storage, path: &[&str], findings: &mut ErrorLog) {
+fn check_max_size(stack: &Stack, storage: &Storage, path: &[&str], findings: &ErrorLog) {
     if storage.max_size < Some(storage.size) {
         report(
             path,

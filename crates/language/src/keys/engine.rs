@@ -6,16 +6,19 @@ use db_engine::drivers::driver;
 use db_engine::engine::database_option::{DatabaseOption, OptionKind};
 use db_engine::engine::{CountKey, CountKind, DatabaseKeys, EngineCount};
 
-use super::{Key, ValueType, pool};
+use super::key::{Key, ValueType};
+use super::pool;
 
 /// The key that selects a dialect, for engines that have several.
 pub(crate) const DIALECT: &str = "dialect";
 
 pub(crate) const SECRET_KEY: [Key; 2] = [
     Key::new("secret", ValueType::Text, "The name of a Secret in the stack's namespace.")
-        .required(),
+        .required()
+        .if_missing("`secret = \"NAME\"`, the name of a Kubernetes Secret"),
     Key::new("key", ValueType::Text, "The key in the Secret that holds the value of the setting.")
-        .required(),
+        .required()
+        .if_missing("`key = \"KEY\"`, a key in that Secret"),
 ];
 
 pub(super) fn engine_names() -> Vec<&'static str> {
@@ -24,7 +27,12 @@ pub(super) fn engine_names() -> Vec<&'static str> {
 
 pub(super) fn table(engine: EngineKind) -> Key {
     let description = "Holds the options that are specific to this database engine.";
-    Key::new(engine.as_str(), ValueType::EngineTable(engine), description)
+    let keys: fn() -> Vec<Key> = match engine {
+        EngineKind::Iotdb => || keys(EngineKind::Iotdb),
+        EngineKind::Tdengine => || keys(EngineKind::Tdengine),
+        EngineKind::Kaiwudb(_) => || keys(EngineKind::Kaiwudb(KaiwudbVariant::default())),
+    };
+    Key::new(engine.as_str(), ValueType::EngineTable(keys), description)
 }
 
 pub(crate) fn keys(engine: EngineKind) -> Vec<Key> {
