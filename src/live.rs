@@ -156,15 +156,8 @@ impl World for LiveWorld {
     async fn emit_event(&self, namespace: &str, event: &Value) {
         let path = format!("/api/v1/namespaces/{}/events", percent_encode(namespace));
         if let Ok(api) = self.api_for_writes().await {
-            drop(
-                api.send(&ApiRequest::with_body(
-                    Method::POST,
-                    path,
-                    BodyKind::Plain,
-                    event.clone(),
-                ))
-                .await,
-            );
+            let request = ApiRequest::with_body(Method::POST, path, BodyKind::Plain, event.clone());
+            let _ = api.send(&request).await;
         }
     }
 

@@ -216,7 +216,9 @@ impl DatabaseCondition {
     pub fn check(&self, topology: &Topology) -> Result<(), String> {
         match self {
             Self::Idle => {}
-            Self::MemberRunning { address } => drop(topology.running(address)?),
+            Self::MemberRunning { address } => {
+                topology.running(address)?;
+            }
             Self::Voter { address } => match topology.voters.get(address) {
                 Some(voter) if voter.state == MemberState::Running => {}
                 Some(voter) => return Err(format!("{} is {}", host(address), voter.status)),
@@ -248,7 +250,7 @@ impl DatabaseCondition {
             Self::ReadOnly { address } => {
                 if !topology.compute_members.contains(address) {
                     let status =
-                        topology.members.get(address).map_or("not listed", |it| &it.status);
+                        topology.members.get(address).map_or("not listed", |member| &member.status);
                     return Err(format!("{} is {status}", host(address)));
                 }
             }
@@ -295,7 +297,7 @@ impl DatabaseCondition {
                         .unwrap_or_else(missing));
                 };
                 if let Some((name, _)) =
-                    options.iter().find(|(name, it)| seen.get(*name) != Some(it))
+                    options.iter().find(|(name, wanted)| seen.get(*name) != Some(wanted))
                 {
                     return Err(format!(
                         "`{name}` of database `{database}` does not have the new value yet"

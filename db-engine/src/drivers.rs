@@ -10,7 +10,7 @@ pub fn driver(kind: EngineKind) -> &'static dyn Engine {
     match kind {
         EngineKind::Iotdb => &Iotdb,
         EngineKind::Tdengine => &Tdengine,
-        EngineKind::Kaiwudb(branch) => Kaiwudb::for_variant(branch),
+        EngineKind::Kaiwudb(variant) => Kaiwudb::for_variant(variant),
     }
 }
 

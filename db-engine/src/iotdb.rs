@@ -105,8 +105,8 @@ impl Protocol for Iotdb {
         }
         let parse_response: fn(u16, &[u8]) -> Result<Answer, String> = match statement.dialect {
             SqlDialect::Standard => |status, body: &[u8]| read(SqlDialect::Standard, status, body),
-            SqlDialect::ResultTable => {
-                |status, body: &[u8]| read(SqlDialect::ResultTable, status, body)
+            SqlDialect::TableModel => {
+                |status, body: &[u8]| read(SqlDialect::TableModel, status, body)
             }
         };
         let (content_type, body) = ("application/json", body.to_string());

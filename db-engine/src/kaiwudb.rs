@@ -89,7 +89,7 @@ impl Workloads for Kaiwudb {
             VolumeContent::Wal => Err(Unsupported::new(
                 format!(
                     "{} does not support a separate volume for the write-ahead log",
-                    self.dialect.branch.title()
+                    self.dialect.variant.title()
                 ),
                 "remove `wal`. Each store keeps its write-ahead log on the data volume",
             )),
@@ -190,7 +190,9 @@ impl Bootstrap for Kaiwudb {
         Topology {
             default_replicas: 3,
             open_zones: self.dialect.zones.names.iter().map(|&name| name.to_owned()).collect(),
-            settings: settings.map(|(name, it)| (name.to_owned(), it.to_owned())).collect(),
+            settings: settings
+                .map(|(name, default)| (name.to_owned(), default.to_owned()))
+                .collect(),
             ..Topology::default()
         }
     }
@@ -203,14 +205,14 @@ impl Bootstrap for Kaiwudb {
     ) -> Result<Vec<DatabaseChange>, Vec<Unsupported>> {
         let replicate = replicas::replicate(cluster.data_replication, topology);
         let settings =
-            settings::pending_changes(self.dialect.branch.title(), &cluster.settings, topology);
+            settings::pending_changes(self.dialect.variant.title(), &cluster.settings, topology);
         let databases = databases::pending_changes(self.dialect, cluster, topology);
         match (replicate, settings, databases) {
             (Ok(replicas), Ok(settings), Ok(databases)) => {
                 let constraints =
                     compute::exclude_compute_nodes(&self.dialect.zones, cluster, topology);
                 let telemetry = settings::disable_telemetry(&cluster.settings, topology)
-                    .filter(|_| self.dialect.branch.is_default());
+                    .filter(|_| self.dialect.variant.is_default());
                 let settings = settings.into_iter().chain(telemetry);
                 let first =
                     replicas.into_iter().chain(constraints).chain(settings).chain(databases);

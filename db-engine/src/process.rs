@@ -53,7 +53,7 @@ impl ProcessKind {
         match self {
             Self::ConfigNode | Self::DataNode => EngineKind::Iotdb,
             Self::Dnode => EngineKind::Tdengine,
-            Self::Node(branch) => EngineKind::Kaiwudb(branch),
+            Self::Node(variant) => EngineKind::Kaiwudb(variant),
         }
     }
 
@@ -103,7 +103,8 @@ impl DatabaseProcess {
 
     /// Whether the image is an enterprise edition, by the vendor's naming convention.
     pub(crate) fn is_enterprise(&self) -> bool {
-        let repository = self.image.rsplit_once(':').map_or(&*self.image, |(it, _)| it);
+        let repository =
+            self.image.rsplit_once(':').map_or(&*self.image, |(repository, _)| repository);
         repository.ends_with("-ee")
     }
 
@@ -127,7 +128,7 @@ pub fn environment(variables: impl Iterator<Item = (String, String)>) -> BTreeMa
 
 /// Like [`environment`], but expands only one variable.
 pub fn variable(all: &[(&str, &str)], name: &str) -> Option<String> {
-    let index = all.iter().rposition(|(it, _)| *it == name)?;
+    let index = all.iter().rposition(|(variable, _)| *variable == name)?;
     let (earlier, rest) = all.split_at(index);
     let (_, value) = rest.first()?;
     Some(expand(value, &|name| variable(earlier, name)))

@@ -37,6 +37,7 @@ const SECRET_SUFFIXES: [&str; 10] = [
 /// `enableStrongPassword = 1` does not.
 pub fn looks_secret(name: &str, value: &str) -> bool {
     let name = name.to_ascii_lowercase().replace(['-', '_', '.'], "");
-    let is_switch = ["", "0", "1", "true", "false"].iter().any(|it| value.eq_ignore_ascii_case(it));
+    let is_switch =
+        ["", "0", "1", "true", "false"].iter().any(|switch| value.eq_ignore_ascii_case(switch));
     !is_switch && SECRET_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }

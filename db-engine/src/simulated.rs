@@ -30,8 +30,8 @@ impl Simulated {
         match first.kind.engine() {
             EngineKind::Iotdb => Self::Iotdb(IotdbSim::from_first_process(first, id, build_info)),
             EngineKind::Tdengine => Self::Tdengine(TdengineSim::from_first_process(first, id)),
-            EngineKind::Kaiwudb(branch) => {
-                Self::Kaiwudb(KaiwudbSim::from_first_process(first, (branch, id)))
+            EngineKind::Kaiwudb(variant) => {
+                Self::Kaiwudb(KaiwudbSim::from_first_process(first, (variant, id)))
             }
         }
     }

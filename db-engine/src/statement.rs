@@ -44,7 +44,7 @@ impl Statement {
 
     #[must_use]
     pub fn with_table_dialect(self) -> Self {
-        Self { dialect: SqlDialect::ResultTable, ..self }
+        Self { dialect: SqlDialect::TableModel, ..self }
     }
 
     /// True if the sender must wait for the response, however long it takes. The topology does not show whether long-running
@@ -62,7 +62,8 @@ impl Statement {
             Answer::Accepted => Ok(()),
             Answer::Refused { code, message } => {
                 let code = format_code(code);
-                let is_secret = self.parameters().any(|it| !matches!(it, Parameter::MemberId(_)));
+                let is_secret =
+                    self.parameters().any(|parameter| !matches!(parameter, Parameter::MemberId(_)));
                 let message = if is_secret {
                     "(message redacted because it may contain the secret value)"
                 } else {
@@ -106,7 +107,7 @@ pub enum SqlDialect {
     Standard,
     /// The SQL dialect of IoTDB's table model.
     #[serde(rename = "table")]
-    ResultTable,
+    TableModel,
 }
 
 impl SqlDialect {
@@ -162,7 +163,7 @@ pub fn format_code(code: i64) -> String {
         *slot = u8::try_from(letter).unwrap_or(b'0');
         rest /= 36;
     }
-    state.iter().map(|it| char::from(*it)).collect()
+    state.iter().map(|byte| char::from(*byte)).collect()
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -139,9 +139,9 @@ impl Topology {
     /// Like [`Self::busy_reason`], but ignores replica moves. Use it for changes that can start while region groups move.
     pub fn busy_reason_ignoring_moves(&self) -> Option<String> {
         let busy = self.busy.first();
-        let busy = busy.map(|it| {
+        let busy = busy.map(|operation| {
             format!(
-                "the database is busy with `{it}` and accepts no other change until that finishes"
+                "the database is busy with `{operation}` and accepts no other change until that finishes"
             )
         });
         busy.or_else(|| self.out_of_sync.iter().chain(&self.leaderless).next().cloned())

@@ -58,7 +58,7 @@ impl Workload {
             let start = text.rfind(':').map_or(0, |colon| colon + 1);
             let is_port = name.ends_with("_port") || name.contains("_seed_");
             if let Some(number) =
-                text[start..].parse().ok().and_then(|it| numbers.get(&it)).filter(|_| is_port)
+                text[start..].parse().ok().and_then(|port| numbers.get(&port)).filter(|_| is_port)
             {
                 text.replace_range(start.., &number.to_string());
             }

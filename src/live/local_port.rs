@@ -112,7 +112,8 @@ async fn forward_connection(
     port: u16,
     mut local: TcpStream,
 ) -> Result<(), String> {
-    let names = port_forward::pod_names(api, pods, is_ready).await.map_err(|it| it.to_string())?;
+    let names =
+        port_forward::pod_names(api, pods, is_ready).await.map_err(|error| error.to_string())?;
     let namespace = pods.namespace.as_deref().unwrap_or_default();
     let mut last_error = "no member is ready to serve clients".to_owned();
     for name in names.iter().take(MEMBERS_MAX) {

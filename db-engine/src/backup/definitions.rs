@@ -112,13 +112,14 @@ impl Definition {
 
     /// Returns the `wanted` definitions whose keys are not in `found`, in order.
     pub fn missing<'a>(wanted: &'a [Self], found: &[Self]) -> Vec<&'a Self> {
-        let found: BTreeSet<&str> = found.iter().map(|it| it.key.as_str()).collect();
-        wanted.iter().filter(|it| !found.contains(it.key.as_str())).collect()
+        let found: BTreeSet<&str> =
+            found.iter().map(|definition| definition.key.as_str()).collect();
+        wanted.iter().filter(|definition| !found.contains(definition.key.as_str())).collect()
     }
 }
 
 impl Definitions {
     pub fn database(&self, name: &str) -> Option<&DatabaseDefinition> {
-        self.databases.iter().find(|it| it.name == name)
+        self.databases.iter().find(|database| database.name == name)
     }
 }

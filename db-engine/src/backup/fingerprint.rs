@@ -23,13 +23,14 @@ pub struct SeriesDigest {
 
 /// Reads an aggregate from a response, in which it can be a number or text.
 pub fn aggregate(value: &Value) -> Option<f64> {
-    value.as_f64().or_else(|| value.as_str()?.parse().ok()).filter(|it| it.is_finite())
+    value.as_f64().or_else(|| value.as_str()?.parse().ok()).filter(|number| number.is_finite())
 }
 
 impl SeriesDigest {
     pub fn matches(&self, other: &Self) -> bool {
         // A result near zero is mostly the rounding error of larger terms, so those set a lower bound for the tolerance.
-        let largest = self.aggregates.iter().flatten().fold(0.0, |max, it| it.abs().max(max));
+        let largest =
+            self.aggregates.iter().flatten().fold(0.0, |max, aggregate| aggregate.abs().max(max));
         let is_close = |pair: (&Option<f64>, &Option<f64>)| match pair {
             (Some(one), Some(other)) => {
                 (one - other).abs() <= TOLERANCE * one.abs().max(largest * TOLERANCE)
@@ -68,7 +69,9 @@ impl StableFingerprint {
                 (Some(old), Some(new)) if old.matches(new) => {
                     stable.series.insert(name.clone(), new.clone());
                 }
-                (_, new) => drop(stable.changed.insert(name.clone(), new.map_or(0, |it| it.count))),
+                (_, new) => {
+                    stable.changed.insert(name.clone(), new.map_or(0, |digest| digest.count));
+                }
             }
         }
         stable
@@ -97,7 +100,7 @@ impl StableFingerprint {
 
     /// The number of values that are compared, and the number that are not.
     pub fn counts(&self) -> (u64, u64) {
-        let compared = self.series.values().map(|it| it.count).fold(0, u64::saturating_add);
+        let compared = self.series.values().map(|digest| digest.count).fold(0, u64::saturating_add);
         (compared, self.changed.values().copied().fold(0, u64::saturating_add))
     }
 }

@@ -30,14 +30,15 @@ fn expiry_horizon(database: &DatabaseDefinition, now: i64) -> Option<i64> {
 
 /// True if rows in `range` may have expired at `now`, which is in Unix seconds.
 pub fn has_expired_rows(database: &DatabaseDefinition, range: TimeRange, now: i64) -> bool {
-    range.start < range.end && expiry_horizon(database, now).is_some_and(|it| range.start < it)
+    range.start < range.end
+        && expiry_horizon(database, now).is_some_and(|horizon| range.start < horizon)
 }
 
 /// Divides `bounds` into ascending, adjacent ranges. They end at the cut-off time, which is `now` or the newest row if that is
 /// older. They start after the rows that expire soon.
 pub fn divide(database: &DatabaseDefinition, bounds: TimeRange, now: i64) -> Vec<TimeRange> {
     let ticks = |seconds: i64| seconds.saturating_mul(database.ticks_per_second);
-    let half_life = database.retention_seconds.and_then(|it| i64::try_from(it / 2).ok());
+    let half_life = database.retention_seconds.and_then(|seconds| i64::try_from(seconds / 2).ok());
     let margin = half_life.unwrap_or(EXPIRY_MARGIN).min(EXPIRY_MARGIN);
     let horizon = expiry_horizon(database, now.saturating_add(margin));
     let start = bounds.start.max(horizon.unwrap_or(i64::MIN));

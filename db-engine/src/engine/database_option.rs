@@ -59,9 +59,9 @@ impl OptionKind {
         let word = text.to_ascii_lowercase();
         match self {
             Self::Integer(min, max) => {
-                let number = word.parse::<i64>().ok().filter(|it| (min..=max).contains(it));
+                let number = word.parse::<i64>().ok().filter(|number| (min..=max).contains(number));
                 let error = || format!("must be an integer between {min} and {max}");
-                number.map(|it| it.to_string()).ok_or_else(error)
+                number.map(|number| number.to_string()).ok_or_else(error)
             }
             Self::Bool => match word.as_str() {
                 "true" | "1" => Ok("true".to_owned()),

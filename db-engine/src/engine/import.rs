@@ -116,7 +116,7 @@ pub(crate) fn check_fixed_port(
     value: Option<&str>,
     expected: u16,
 ) -> Result<(), Unsupported> {
-    match value.filter(|it| it.trim().parse() != Ok(expected)) {
+    match value.filter(|port| port.trim().parse() != Ok(expected)) {
         Some(value) => Err(Unsupported::new(
             format!("`{name}` is {value}, but tsinfra supports only port {expected}"),
             COPY_THE_DATA,

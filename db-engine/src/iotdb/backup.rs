@@ -100,7 +100,8 @@ impl Backups for Iotdb {
             if group.kind != RegionKind::Data || definitions.database(database).is_none() {
                 continue;
             }
-            let holders = map.layout.holders(index).iter().map(|it| &map.members[*it as usize]);
+            let holders =
+                map.layout.holders(index).iter().map(|member| &map.members[*member as usize]);
             let holders: BTreeSet<&String> = holders.collect();
             // The region's ID selects the holder, which spreads the uploads and does not change with the leader.
             let chosen = usize::try_from(*id).unwrap_or_default() % holders.len().max(1);
@@ -176,8 +177,9 @@ impl Backups for Iotdb {
         if is_tree_model(from) || is_tree_model(to) {
             return Err("IoTDB cannot rename a tree-model database, because its data files contain the full paths".to_owned());
         }
-        let is_valid =
-            to.bytes().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'_');
+        let is_valid = to
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_');
         is_valid
             .then_some(())
             .ok_or_else(|| "the new name may contain only `a-z`, `0-9` and `_`".to_owned())

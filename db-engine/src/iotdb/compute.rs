@@ -54,8 +54,8 @@ pub(super) fn pending_changes(cluster: &ClusterSpec, topology: &Topology) -> Vec
     let is_pending = |address: &&String| {
         let member = topology.members.get(*address);
         let is_replicated = cluster.schema_replication.min(cluster.data_replication) > 1;
-        member.is_some_and(|it| {
-            it.id >= 0 && it.status == "Running" && (it.regions == 0 || is_replicated)
+        member.is_some_and(|member| {
+            member.id >= 0 && member.status == "Running" && (member.regions == 0 || is_replicated)
         })
     };
     let pending = cluster.compute_members.iter().filter(is_pending);

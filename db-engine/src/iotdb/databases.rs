@@ -105,8 +105,9 @@ pub fn read(
     let rules = rules.transpose()?;
     let mut databases = BTreeMap::new();
     let tree = Rows::new(DATABASES_DETAILS, responses.first())?;
-    for name in tree.strings("Database")?.into_iter().filter(|it| !it.starts_with("root.__")) {
-        databases.insert(name.to_owned(), options(rules.as_ref().map(|it| tree_ttl(it, name))));
+    for name in tree.strings("Database")?.into_iter().filter(|name| !name.starts_with("root.__")) {
+        databases
+            .insert(name.to_owned(), options(rules.as_ref().map(|rules| tree_ttl(rules, name))));
     }
     if release.has_tables {
         let tables = ttls(&Rows::new(TABLE_DATABASES, responses.get(2))?, "Database")?;
@@ -142,8 +143,11 @@ pub(super) fn pending_changes(
     cluster: &ClusterSpec,
     topology: &Topology,
 ) -> Result<Vec<DatabaseChange>, Vec<Unsupported>> {
-    let errors: Vec<Unsupported> =
-        cluster.databases.iter().filter_map(|it| check(cluster, topology, it).err()).collect();
+    let errors: Vec<Unsupported> = cluster
+        .databases
+        .iter()
+        .filter_map(|database| check(cluster, topology, database).err())
+        .collect();
     if !errors.is_empty() {
         return Err(errors);
     }
@@ -183,7 +187,7 @@ fn check(
             ),
             format!(
                 "name the database `\"root.{name}\"`, or set `version` to {} or later",
-                releases::first_with(|it| it.has_tables)
+                releases::first_with(|row| row.has_tables)
             ),
         ));
     }
@@ -192,17 +196,21 @@ fn check(
             format!("tsinfra cannot manage the TTL of database `{name}` in IoTDB {version}"),
             format!(
                 "remove `ttl`, or set `version` to {} or later",
-                releases::first_with(|it| it.has_ttl_rules)
+                releases::first_with(|row| row.has_ttl_rules)
             ),
         ));
     }
     let prefix = format!("{name}.");
-    let inner = topology.database_options.range(prefix.clone()..).next().map(|(it, _)| it.as_str());
+    let inner = topology
+        .database_options
+        .range(prefix.clone()..)
+        .next()
+        .map(|(database, _)| database.as_str());
     let mut outer = name.match_indices('.').filter_map(|(at, _)| name.get(..at)).skip(1);
-    let is_database = |it: &&str| {
-        topology.database_options.contains_key(*it) || cluster.databases.contains_key(*it)
+    let is_database = |path: &&str| {
+        topology.database_options.contains_key(*path) || cluster.databases.contains_key(*path)
     };
-    let inner = inner.filter(|it| is_tree_model(name) && it.starts_with(&prefix));
+    let inner = inner.filter(|database| is_tree_model(name) && database.starts_with(&prefix));
     match inner.or_else(|| outer.find(is_database)) {
         None => Ok(()),
         Some(other) => Err(Unsupported::new(

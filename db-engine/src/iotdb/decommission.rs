@@ -117,8 +117,8 @@ fn check_config_node_state(
 
 /// Checks that a majority of the ConfigNodes, and at least two, are running, as a membership change requires.
 pub(super) fn check_config_node_quorum(topology: &Topology) -> Result<(), Unsupported> {
-    let all = topology.members.values().filter(|it| it.kind == "ConfigNode");
-    let running = all.clone().filter(|it| it.state == MemberState::Running).count();
+    let all = topology.members.values().filter(|member| member.kind == "ConfigNode");
+    let running = all.clone().filter(|member| member.state == MemberState::Running).count();
     let all = all.count();
     if running > 1 && running * 2 > all {
         return Ok(());

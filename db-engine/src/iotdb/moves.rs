@@ -105,7 +105,7 @@ const DEFAULT_SPEED_LIMIT: u64 = 48 << 20;
 /// Returns the change that limits the region migration speed, or restores the configured speed if `limit` is `None`. A member
 /// keeps the `SET CONFIGURATION` value only until it restarts with its container's settings (recorded with 2.0.7).
 fn limit_migration(settings: &BTreeMap<String, String>, limit: Option<u64>) -> DatabaseChange {
-    let declared = settings.get(SPEED_LIMIT).and_then(|it| it.parse().ok());
+    let declared = settings.get(SPEED_LIMIT).and_then(|speed| speed.parse().ok());
     let configured = declared.unwrap_or(DEFAULT_SPEED_LIMIT);
     let speed = limit.map_or(configured, |limit| limit.min(configured));
     let text = format!("SET CONFIGURATION \"{SPEED_LIMIT}\"=\"{speed}\"");

@@ -42,8 +42,8 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
     let regions = region_counts(&Rows::non_empty(counts, responses.get(3))?)?;
     let members = members(&Rows::non_empty(nodes, responses.first())?, &regions)?;
     let compute_nodes = members.iter().filter(|(_, member)| compute::is_compute_node(member));
-    let queriers = compute_nodes.map(|(address, _)| address.clone()).collect();
-    Ok(Topology { cluster_id, version, members, compute_members: queriers, ..Topology::default() })
+    let compute_members = compute_nodes.map(|(address, _)| address.clone()).collect();
+    Ok(Topology { cluster_id, version, members, compute_members, ..Topology::default() })
 }
 
 fn region_counts(rows: &Rows<'_>) -> Result<BTreeMap<i64, u64>, ResponseError> {

@@ -45,7 +45,8 @@ pub(super) fn has_tables(version: &str) -> bool {
 fn node_id_batches(topology: &Topology) -> Vec<Vec<String>> {
     let (mut batches, mut rows) = (vec![Vec::new()], 0_u64);
     let members = data_nodes(topology);
-    if members.iter().fold(0_u64, |sum, (_, it)| sum.saturating_add(it.regions)) <= ROWS_MAX {
+    if members.iter().fold(0_u64, |sum, (_, member)| sum.saturating_add(member.regions)) <= ROWS_MAX
+    {
         return batches;
     }
     for (_, member) in members {
@@ -80,8 +81,9 @@ pub fn read(responses: &[Answer], topology: &Topology) -> Result<ReplicaMap, Res
     let seconds =
         Rows::non_empty(ALL_TTL, rest.get(1)).ok().and_then(|rows| retention(&rows, &replica_map));
     let partitions = interval.map(|interval| {
-        let retained = seconds.map(|it| u32::try_from(it.div_ceil(interval)).unwrap_or(u32::MAX));
-        Partitions { interval, written, retained: retained.map(|it| it.max(1)) }
+        let retained =
+            seconds.map(|seconds| u32::try_from(seconds.div_ceil(interval)).unwrap_or(u32::MAX));
+        Partitions { interval, written, retained: retained.map(|count| count.max(1)) }
     });
     Ok(ReplicaMap { partitions, ..replica_map })
 }
@@ -107,7 +109,7 @@ pub(super) fn parse_regions(
         written = slots.map(partitions).fold(written, u64::max);
         all.extend(parse_replicas(&rows, &members, invalid_column)?);
     }
-    let members = members.into_iter().map(|(address, member)| (address.clone(), duty(member)));
+    let members = members.into_iter().map(|(address, member)| (address.clone(), move_role(member)));
     let replica_map =
         ReplicaMap::new(members.collect(), all).map_err(|_| invalid_column("DataNodeId"))?;
     Ok((replica_map, written))
@@ -133,20 +135,20 @@ fn retention(rows: &Rows<'_>, replica_map: &ReplicaMap) -> Option<u64> {
         longest.insert(above.max_by_key(|(path, _)| path.len())?.1);
         longest.extend(rules().filter(|(path, _)| is_below(path, database)).map(|(_, ttls)| ttls));
     }
-    let milliseconds: Option<Vec<u64>> = longest.into_iter().map(|it| it.parse().ok()).collect();
-    milliseconds?.into_iter().max().map(|it| it.div_ceil(1000))
+    let milliseconds: Option<Vec<u64>> = longest.into_iter().map(|ttl| ttl.parse().ok()).collect();
+    milliseconds?.into_iter().max().map(|millis| millis.div_ceil(1000))
 }
 
 /// Returns `TimePartitionInterval` in seconds. IoTDB reports it in the cluster's timestamp precision.
 fn interval(rows: &Rows<'_>) -> Result<Option<u64>, ResponseError> {
-    let (names, values) = (rows.strings("Variable")?, rows.column("Value", |it| it.as_str())?);
-    let value = |name: &str| Some(values[names.iter().position(|it| *it == name)?]);
+    let (names, values) = (rows.strings("Variable")?, rows.column("Value", |cell| cell.as_str())?);
+    let value = |name: &str| Some(values[names.iter().position(|variable| *variable == name)?]);
     let ticks_per_second = match value("TimestampPrecision") {
         Some("us") => 1_000_000,
         Some("ns") => 1_000_000_000,
         _ => 1_000,
     };
-    let interval = value("TimePartitionInterval").and_then(|it| it.parse::<u64>().ok());
+    let interval = value("TimePartitionInterval").and_then(|ticks| ticks.parse::<u64>().ok());
     Ok(interval.map(|interval| interval / ticks_per_second).filter(|interval| *interval > 0))
 }
 
@@ -157,7 +159,7 @@ fn parse_replicas(
 ) -> Result<Vec<ReportedReplica>, ResponseError> {
     let (groups, kinds) = (rows.ids("RegionId")?, rows.strings("Type")?);
     let (databases, nodes) = (rows.strings("Database")?, rows.ids("DataNodeId")?);
-    let (roles, sizes) = (rows.strings("Role")?, rows.column("TsFileSize", |it| it.as_str())?);
+    let (roles, sizes) = (rows.strings("Role")?, rows.column("TsFileSize", |cell| cell.as_str())?);
     let statuses = rows.strings("Status")?;
     let mut replicas = Vec::with_capacity(groups.len());
     for (at, group) in groups.into_iter().enumerate() {
@@ -182,7 +184,7 @@ fn parse_replicas(
 }
 
 /// Returns whether replicas may move to or from a DataNode, based on its status. A ReadOnly DataNode receives none (recorded).
-fn duty(member: &TopologyMember) -> MoveRole {
+fn move_role(member: &TopologyMember) -> MoveRole {
     match state(&member.status) {
         MemberState::Running => MoveRole::Balanced,
         MemberState::ReadOnly => MoveRole::SourceOnly,

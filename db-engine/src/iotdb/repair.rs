@@ -111,7 +111,7 @@ fn change(name: &str, title: String, member: Option<&str>, statement: Statement)
     DatabaseChange {
         name: format!(
             "repair/{name}{}",
-            member.map(|it| format!("/{}", host(it))).unwrap_or_default()
+            member.map(|address| format!("/{}", host(address))).unwrap_or_default()
         ),
         title: format!("{title}: `{}`", statement.text),
         reason: "a replica may be missing rows after an unclean stop".to_owned(),

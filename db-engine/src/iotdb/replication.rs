@@ -68,9 +68,12 @@ impl Replication for Iotdb {
         let mut written = BTreeMap::new();
         let mut peers: BTreeMap<(i64, String), [Option<u64>; 2]> = BTreeMap::new();
         for Gauge { name, region, kind, value } in page.lines().filter_map(Gauge::parse) {
-            let peer = name.strip_prefix("logDispatcher-").map(|it| strip_port(it).to_owned());
+            let peer =
+                name.strip_prefix("logDispatcher-").map(|endpoint| strip_port(endpoint).to_owned());
             match (kind, peer) {
-                ("searchIndex", None) => drop(written.insert(region, value)),
+                ("searchIndex", None) => {
+                    written.insert(region, value);
+                }
                 ("currentSyncIndex", Some(peer)) => {
                     peers.entry((region, peer)).or_default()[0] = Some(value);
                 }
@@ -96,10 +99,11 @@ impl Replication for Iotdb {
         settings: &BTreeMap<String, String>,
         member: Option<&str>,
     ) -> [DatabaseChange; 2] {
-        let configured = settings.get(WAL_FILE_SIZE).and_then(|it| it.trim().parse::<u64>().ok());
+        let configured =
+            settings.get(WAL_FILE_SIZE).and_then(|size| size.trim().parse::<u64>().ok());
         let configured =
             configured.map_or(WAL_FILE_SIZE_DEFAULT.to_owned(), |bytes| bytes.to_string());
-        let change = |name: &str, title: &str, because: &str, bytes: &str| {
+        let change = |name: &str, title: &str, reason: &str, bytes: &str| {
             let text = format!("SET CONFIGURATION \"{WAL_FILE_SIZE}\"=\"{bytes}\"");
             let (title, statement) = match member {
                 None => (format!("{title}: `{text}`"), Statement::change(text)),
@@ -114,7 +118,7 @@ impl Replication for Iotdb {
             DatabaseChange {
                 name: name.to_owned(),
                 title,
-                reason: because.to_owned(),
+                reason: reason.to_owned(),
                 member: member.map(str::to_owned),
                 statement: Some(statement),
                 condition: DatabaseCondition::Idle,
@@ -153,7 +157,11 @@ impl Replication for Iotdb {
     }
 
     fn warnings(&self, cluster: &ClusterSpec) -> Vec<String> {
-        if !cluster.settings.get(PROTOCOL).is_some_and(|it| it.ends_with("RatisConsensus")) {
+        if !cluster
+            .settings
+            .get(PROTOCOL)
+            .is_some_and(|protocol| protocol.ends_with("RatisConsensus"))
+        {
             return Vec::new();
         }
         let mut warnings = vec![
@@ -190,8 +198,11 @@ impl<'a> Gauge<'a> {
         };
         let region = label("region")?.strip_prefix("DataRegion[")?.strip_suffix(']')?;
         // Java prints a double: `2531.0`, and from ten million on `1.2345678E7`.
-        let value: f64 =
-            value.trim().parse().ok().filter(|it: &f64| it.is_finite() && *it >= 0.0)?;
+        let value: f64 = value
+            .trim()
+            .parse()
+            .ok()
+            .filter(|number: &f64| number.is_finite() && *number >= 0.0)?;
         let (name, kind) = (label("name")?, label("type")?);
         Some(Self { name, region: region.parse().ok()?, kind, value: value as u64 })
     }

@@ -41,18 +41,20 @@ const SUCCESS: i64 = 200;
 pub fn request(statement: &Statement) -> (&'static str, Value) {
     let sql = &statement.text;
     match (statement.dialect, statement.mode) {
-        (SqlDialect::Standard, Mode::Read) if LONG_LISTS.iter().any(|it| sql.starts_with(it)) => {
+        (SqlDialect::Standard, Mode::Read)
+            if LONG_LISTS.iter().any(|query| sql.starts_with(query)) =>
+        {
             (QUERY, json!({ "sql": sql, "row_limit": TABLE_ROWS_MAX }))
         }
         (SqlDialect::Standard, Mode::Read) => (QUERY, json!({ "sql": sql })),
         (SqlDialect::Standard, Mode::Change | Mode::LongRunning) => {
             (NON_QUERY, json!({ "sql": sql }))
         }
-        (SqlDialect::ResultTable, Mode::Read) => (
+        (SqlDialect::TableModel, Mode::Read) => (
             TABLE_QUERY,
             json!({ "database": ANY_DATABASE, "sql": sql, "row_limit": TABLE_ROWS_MAX }),
         ),
-        (SqlDialect::ResultTable, Mode::Change | Mode::LongRunning) => {
+        (SqlDialect::TableModel, Mode::Change | Mode::LongRunning) => {
             (TABLE_NON_QUERY, json!({ "database": ANY_DATABASE, "sql": sql }))
         }
     }
@@ -70,7 +72,7 @@ pub fn parse(dialect: SqlDialect, status: u16, body: &[u8]) -> Result<Answer, Ma
     if fields.contains_key("values") {
         let table = match dialect {
             SqlDialect::Standard => parse_columns(&fields),
-            SqlDialect::ResultTable => parse_rows(&fields),
+            SqlDialect::TableModel => parse_rows(&fields),
         };
         return table
             .map(Answer::ResultTable)
@@ -99,7 +101,7 @@ pub fn render(dialect: SqlDialect, response: &Answer) -> (u16, Value) {
             let status = if matches!(code, 800 | 801) { 401 } else { 200 };
             (status, json!({ "code": code, "message": message }))
         }
-        Answer::ResultTable(table) if dialect == SqlDialect::ResultTable => {
+        Answer::ResultTable(table) if dialect == SqlDialect::TableModel => {
             let body = json!({
                 "column_names": table.columns,
                 "data_types": null,
@@ -134,8 +136,8 @@ pub fn parse_request(path: &str, body: &[u8]) -> Result<Statement, (u16, String)
     let (dialect, mode) = match path {
         QUERY => (SqlDialect::Standard, Mode::Read),
         NON_QUERY => (SqlDialect::Standard, Mode::Change),
-        TABLE_QUERY => (SqlDialect::ResultTable, Mode::Read),
-        TABLE_NON_QUERY => (SqlDialect::ResultTable, Mode::Change),
+        TABLE_QUERY => (SqlDialect::TableModel, Mode::Read),
+        TABLE_NON_QUERY => (SqlDialect::TableModel, Mode::Change),
         _ => return Err((404, error_page("Error 404 Not Found"))),
     };
     let Ok(Value::Object(fields)) = serde_json::from_slice(body) else {

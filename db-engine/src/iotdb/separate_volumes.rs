@@ -44,7 +44,9 @@ pub fn check(
             "remove `dn_wal_dirs` from `settings`. tsinfra sets `dn_wal_dirs` to the mount path of the `wal` volume",
         )),
         VolumeContent::Wal
-            if settings.get(PROTOCOL).is_some_and(|it| it.ends_with("RatisConsensus")) =>
+            if settings
+                .get(PROTOCOL)
+                .is_some_and(|protocol| protocol.ends_with("RatisConsensus")) =>
         {
             Err(Unsupported::new(
                 "with RatisConsensus, a DataNode writes only the Ratis log, which is stored on its data volume",

@@ -135,7 +135,8 @@ impl IotdbSim {
             if member.is_some_and(|member| member.state == MemberState::Leaving) {
                 node.removal_started_ms = Some(now_ms);
             }
-            node.is_read_only = member.map_or(node.is_read_only, |it| it.status == READ_ONLY);
+            node.is_read_only =
+                member.map_or(node.is_read_only, |member| member.status == READ_ONLY);
             let id = member.map_or(self.next_id, |member| member.id);
             self.next_id = self.next_id.max(id + 1);
             self.nodes.insert(id, node);
@@ -151,8 +152,8 @@ impl IotdbSim {
         let is_on = |node: &IotdbNode| engine::host(&node.address) == host;
         self.nodes.values().any(|node| is_on(node) && !node.is_removed(now_ms))
             // Ignore an empty second cluster, which a removed ConfigNode bootstraps when it restarts.
-            || self.second_cluster.as_ref().is_some_and(|it| {
-                it.regions != Regions::default() && it.lists_host(host, now_ms)
+            || self.second_cluster.as_ref().is_some_and(|second| {
+                second.regions != Regions::default() && second.lists_host(host, now_ms)
             })
     }
 
@@ -190,7 +191,7 @@ impl IotdbSim {
 
     /// Completes the operations that are due by `now_ms`, and admits the nodes that were waiting for a removal.
     pub fn finish_due(&mut self, now_ms: u64) {
-        self.second_cluster.iter_mut().for_each(|it| it.finish_due(now_ms));
+        self.second_cluster.iter_mut().for_each(|second| second.finish_due(now_ms));
         self.finish_migrations(now_ms);
         self.advance_replication(now_ms);
         let failed = |node: &IotdbNode| node.removal_fails_ms.is_some_and(|at| now_ms >= at);
@@ -323,13 +324,15 @@ impl IotdbSim {
         if !releases::for_version(version).sets_group_count {
             return refused(700, "mismatched input 'DATA_REGION_GROUP_NUM'".to_owned());
         }
-        let Some(index) = words.get(2).and_then(|it| self.databases.iter().position(|is| is == it))
+        let Some(index) =
+            words.get(2).and_then(|name| self.databases.iter().position(|is| is == name))
         else {
             let name = words.get(2).copied().unwrap_or_default();
             let message = format!("Failed to alter database. The Database {name} doesn't exist.");
             return refused(500, message);
         };
-        let number = words.get(4).and_then(|it| it.split_once('=')?.1.parse::<u64>().ok());
+        let number =
+            words.get(4).and_then(|assignment| assignment.split_once('=')?.1.parse::<u64>().ok());
         let Some(number) = number else {
             return refused(700, "line 1:51 mismatched input expecting INTEGER_LITERAL".to_owned());
         };
@@ -380,7 +383,10 @@ impl IotdbSim {
         while let (Some(name), Some(value)) = (quoted.next(), quoted.next()) {
             self.configured.insert(name.to_owned(), value.to_owned());
         }
-        match self.nodes.iter().find(|(id, node)| !node.up && target_id.is_none_or(|it| it == **id))
+        match self
+            .nodes
+            .iter()
+            .find(|(id, node)| !node.up && target_id.is_none_or(|target| target == **id))
         {
             None => Answer::Accepted,
             Some((id, node)) => {

@@ -28,11 +28,11 @@ pub fn read(responses: &[Answer], mut topology: Topology) -> Result<Topology, Re
     let lists = (1..end).map(|at| Rows::new(REGIONS, responses.get(at)));
     let lists: Vec<Rows<'_>> = topology.or_unknown(TopologyPart::Regions, lists.collect());
     let by_id: BTreeMap<i64, (&String, &TopologyMember)> =
-        topology.members.iter().map(|(address, it)| (it.id, (address, it))).collect();
+        topology.members.iter().map(|(address, member)| (member.id, (address, member))).collect();
     let voters = voters(&Rows::non_empty(CONFIG_NODES, responses.first())?, &by_id)?;
-    let (mut unsettled, mut moving) = (Vec::new(), Vec::new());
+    let (mut out_of_sync, mut moving) = (Vec::new(), Vec::new());
     if !voters.values().any(|voter| voter.is_leader) {
-        unsettled.push("the ConfigNodes have no leader".to_owned());
+        out_of_sync.push("the ConfigNodes have no leader".to_owned());
     }
     let mut has_leader: BTreeMap<i64, bool> = BTreeMap::new();
     let mut groups: BTreeMap<i64, Option<BTreeSet<String>>> = BTreeMap::new();
@@ -40,7 +40,7 @@ pub fn read(responses: &[Answer], mut topology: Topology) -> Result<Topology, Re
     let mut listed: BTreeMap<i64, u64> = BTreeMap::new();
     for rows in lists.iter().filter(|rows| !rows.is_empty()) {
         let (down, migrating) = replicas_not_running(rows, &by_id, &mut has_leader)?;
-        unsettled.extend(down);
+        out_of_sync.extend(down);
         moving.extend(migrating);
         record_holders(rows, &by_id, &mut groups)?;
         record_data_groups(rows, &by_id, &mut data_groups)?;
@@ -49,15 +49,16 @@ pub fn read(responses: &[Answer], mut topology: Topology) -> Result<Topology, Re
         }
     }
     match topology.unknown.get(&TopologyPart::Regions) {
-        Some(why) => unsettled.push(format!("the regions are unknown, because {why}")),
-        None => unsettled.extend(unlisted_replicas(&by_id, &listed)),
+        Some(why) => out_of_sync.push(format!("the regions are unknown, because {why}")),
+        None => out_of_sync.extend(unlisted_replicas(&by_id, &listed)),
     }
     let has_group_leader = |group: &i64| has_leader.get(group) == Some(&true);
     let is_migrating = |group: &i64| groups.get(group) == Some(&None);
-    let unled = has_leader
+    let leaderless = has_leader
         .iter()
         .filter(|(group, has_group_leader)| !**has_group_leader && !is_migrating(group));
-    let unled = unled.map(|(region, _)| format!("region {region} has no leader")).collect();
+    let leaderless =
+        leaderless.map(|(region, _)| format!("region {region} has no leader")).collect();
     let groups = groups.into_iter().filter_map(|(id, holders)| Some((id, holders?)));
     let groups = groups.filter(|(id, _)| has_group_leader(id)).collect();
     let region_responses = responses.get(1..end).filter(|_| !listed.is_empty());
@@ -69,15 +70,7 @@ pub fn read(responses: &[Answer], mut topology: Topology) -> Result<Topology, Re
     let group_counts = group_counts(databases).unwrap_or_default();
     data_groups.retain(|_, group| group.holders.len() > 1);
     let topology = Topology { data_groups: data_groups.into(), group_counts, ..topology };
-    Ok(Topology {
-        voters,
-        out_of_sync: unsettled,
-        moving,
-        leaderless: unled,
-        replicas,
-        groups,
-        ..topology
-    })
+    Ok(Topology { voters, out_of_sync, moving, leaderless, replicas, groups, ..topology })
 }
 
 /// Returns each database's target number of data region groups. IoTDB creates groups until it reaches the target.

@@ -243,7 +243,7 @@ fn env(
     {
         all.insert(cache.name.to_owned(), cache.short_seconds.to_string());
     }
-    let reserved = |name: &str| RESERVED.iter().any(|&(it, _)| it == name);
+    let reserved = |name: &str| RESERVED.iter().any(|&(reserved, _)| reserved == name);
     for (name, value) in cluster.settings.iter().chain(&pool.settings) {
         if !reserved(name) {
             all.insert(name.clone(), escape_env(value));
@@ -273,8 +273,9 @@ pub fn region_capacity(cluster: &ClusterSpec, pool: &PoolSpec, replicas: u64) ->
     }
     let memory = memory::split(pool.memory_bytes);
     let setting = |name: &str| pool.settings.get(name).or_else(|| cluster.settings.get(name));
-    let bytes =
-        |name: &str, default: u64| setting(name).and_then(|it| it.parse().ok()).unwrap_or(default);
+    let bytes = |name: &str, default: u64| {
+        setting(name).and_then(|size| size.parse().ok()).unwrap_or(default)
+    };
     let schema = bytes("schema_region_ratis_log_appender_buffer_size_max", memory::RATIS_BUFFER);
     let data = if has_ratis_data_regions(cluster, pool) {
         bytes("data_region_ratis_log_appender_buffer_size_max", memory::RATIS_BUFFER)

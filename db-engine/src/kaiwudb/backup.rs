@@ -42,7 +42,7 @@ impl Backups for KwdbBackups {
         answers.require(access::queries().into_iter().chain(catalog::cluster_queries()))?;
         let databases = catalog::read(answers)?;
         let mut definitions = Definitions { global: access::users(answers)?, ..Default::default() };
-        for database in databases.iter().filter(|it| !it.is_unused_built_in()) {
+        for database in databases.iter().filter(|database| !database.is_unused_built_in()) {
             let schema = schema::define(database)?;
             definitions.global.extend(access::grants(database, &schema.objects)?);
             definitions.omitted.extend(schema.omitted);
@@ -114,7 +114,9 @@ impl Backups for KwdbBackups {
 
     /// The new name is also inserted into string literals, such as the argument of `nextval`, so it cannot contain quotes.
     fn check_rename(&self, _from: &str, to: &str) -> Result<(), String> {
-        let is_allowed = |it: char| it.is_ascii_alphanumeric() || it == '_' || it == '-';
+        let is_allowed = |character: char| {
+            character.is_ascii_alphanumeric() || character == '_' || character == '-'
+        };
         if to.is_empty() || to.len() > MAX_NAME_LENGTH || !to.chars().all(is_allowed) {
             return Err(format!(
                 "the new name must consist of 1 to {MAX_NAME_LENGTH} ASCII letters, digits, `_` and `-`"

@@ -146,9 +146,9 @@ pub(super) fn read(responses: &[Answer]) -> Result<KaiwudbStatus<'_>, ResponseEr
         Rows::non_empty(show, at.and_then(|at| responses.get(at)))
     };
     let status = rows(STATUS)?;
-    let (metrics, mut unsettled) = (RangeMetrics::from_status(&status)?, Vec::new());
+    let (metrics, mut out_of_sync) = (RangeMetrics::from_status(&status)?, Vec::new());
     let listed_nodes = listed_nodes(&status)?;
-    let (mut members, version) = nodes::members(&listed_nodes, &mut unsettled);
+    let (mut members, version) = nodes::members(&listed_nodes, &mut out_of_sync);
     for node in listed_nodes.iter().filter(|node| node.is_decommissioning && !node.is_live) {
         let member = members.get_mut(strip_port(node.endpoint));
         if let Some(member) = member.filter(|member| member.id == node.id) {
@@ -159,10 +159,10 @@ pub(super) fn read(responses: &[Answer]) -> Result<KaiwudbStatus<'_>, ResponseEr
         cluster_id: rows(CLUSTER_ID)?.first_string("cluster_id")?,
         members,
         // The detail query determines which draining nodes are empty.
-        returned: [].into(),
+        decommissioned: [].into(),
         version,
-        unsettled,
-        queriers: [].into(),
+        out_of_sync,
+        compute_members: [].into(),
         health: metrics.health,
         replica_histogram: metrics.spread,
         zones: Zone::parse_all(&rows(ZONES)?, ZONES.columns)?,
@@ -214,7 +214,7 @@ impl RangeMetrics {
         let live = status.column("is_live", flag)?;
         let sum = |name| -> Result<Option<u64>, ResponseError> {
             let all = status.column(name, nullable_count)?.into_iter().zip(&live);
-            Ok(all.filter(|(_, is_live)| **is_live).map(|(nullable_count, _)| nullable_count).sum())
+            Ok(all.filter(|(_, is_live)| **is_live).map(|(count, _)| count).sum())
         };
         let time = |value: &Value| {
             let text = value.as_str()?;
@@ -237,8 +237,8 @@ impl RangeMetrics {
         // Each range has exactly one leader, so leaders count ranges.
         let (ranges, held) = (sum("replicas_leaders")?, sum("ranges")?);
         let spread = ranges.zip(held).filter(|(ranges, _)| *ranges > 0).map(|(ranges, held)| {
-            let (each, flags) = (held / ranges, held % ranges);
-            vec![(each, ranges - flags), (each + 1, flags)]
+            let (each, remainder) = (held / ranges, held % ranges);
+            vec![(each, ranges - remainder), (each + 1, remainder)]
         });
         let (unavailable, underreplicated) =
             (sum("ranges_unavailable")?, sum("ranges_underreplicated")?);
@@ -278,16 +278,16 @@ pub(super) fn read_details(
     let rows = Rows::non_empty(DECOMMISSION_STATUS, responses.first())?;
     let ids = rows.column("id", count)?;
     let held: Vec<(u64, u64)> = ids.into_iter().zip(rows.column("replicas", count)?).collect();
-    let mut returned = Vec::new();
+    let mut decommissioned = Vec::new();
     topology.members.retain(|address, member| {
         let held = held.iter().find(|(id, _)| i64::try_from(*id).is_ok_and(|id| id == member.id));
         member.regions = held.map_or(member.regions, |(_, replicas)| *replicas);
         let is_removed = held.is_some() && member.regions == 0;
         if is_removed && member.state == MemberState::Leaving {
-            returned.push((address.clone(), member.id));
+            decommissioned.push((address.clone(), member.id));
         }
         !is_removed
     });
-    topology.decommissioned.extend(returned);
+    topology.decommissioned.extend(decommissioned);
     Ok(topology)
 }

@@ -25,7 +25,8 @@ pub fn parse_table(text: &str) -> Result<ResultTable, String> {
     }
     let mut records = records.into_iter();
     let columns = records.next().ok_or("the command printed no CSV table")?;
-    let row = |record: Vec<String>| -> Vec<Value> { record.iter().map(|it| json!(it)).collect() };
+    let row =
+        |record: Vec<String>| -> Vec<Value> { record.iter().map(|field| json!(field)).collect() };
     Ok(ResultTable { columns, rows: records.map(row).collect() })
 }
 

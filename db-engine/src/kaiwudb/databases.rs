@@ -92,7 +92,7 @@ pub(super) fn pending_changes(
     for (name, wanted) in &cluster.databases {
         let observed = topology.databases.get(name);
         if !wanted.is_relational && !dialect.has_time_series {
-            let title = dialect.branch.title();
+            let title = dialect.variant.title();
             refused.push(Unsupported::new(
                 format!(
                     "database `{name}` is declared as a time-series database, but the cluster's `dialect` selects \
@@ -125,11 +125,11 @@ fn create_change(name: &str, wanted: &DatabaseSpec, replicas: u32) -> DatabaseCh
         format!("CREATE TS DATABASE \"{name}\"{}", retentions.unwrap_or_default())
     };
     let title = format!("create database `{name}`");
-    let because = "the stack declares it and it does not exist";
+    let reason = "the stack declares it and it does not exist";
     DatabaseChange::for_database(
         name,
         ("create", title),
-        because,
+        reason,
         Statement::change(text),
         (replicas, wanted.retention_days),
     )
@@ -180,30 +180,30 @@ fn alter_changes(
             "ALTER DATABASE \"{name}\" CONFIGURE ZONE USING num_replicas = {target_replicas}"
         );
         let title = format!("change database `{name}` to {target_replicas} replicas");
-        let because = format!(
+        let reason = format!(
             "the replica count is {current_replicas}, but the stack sets {target_replicas}"
         );
         changes.push(DatabaseChange::for_database(
             name,
             ("replicate", title),
-            &because,
+            &reason,
             Statement::change(text),
             (target_replicas, None),
         ));
     }
     let kept = observed.map(|observed| observed.keep_days);
     if let Some(days) =
-        wanted.retention_days.filter(|days| kept.is_some_and(|it| it != Some(*days)))
+        wanted.retention_days.filter(|days| kept.is_some_and(|kept| kept != Some(*days)))
     {
         let text = format!("ALTER TS DATABASE \"{name}\" SET RETENTIONS = {days}d");
         let title =
             format!("set the retention of database `{name}` to {days} days (new tables only)");
-        let because =
+        let reason =
             "the stack sets a different retention, which does not apply to existing tables";
         changes.push(DatabaseChange::for_database(
             name,
             ("keep", title),
-            because,
+            reason,
             Statement::change(text),
             (wanted.replicas, Some(days)),
         ));

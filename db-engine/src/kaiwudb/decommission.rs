@@ -81,7 +81,7 @@ pub fn diagnose_stall(tables: &StatusQueries, id: i64, answers: &[Answer]) -> Di
             None => DiagnosisStep::Done(None),
         },
         [.., reason] => {
-            let reason = first(reason).and_then(|it| it.as_str().map(str::to_owned));
+            let reason = first(reason).and_then(|cell| cell.as_str().map(str::to_owned));
             DiagnosisStep::Done(reason.filter(|reason| !reason.is_empty()))
         }
     }
@@ -96,7 +96,7 @@ fn check_enough_remain(
     topology: &Topology,
     address: &str,
 ) -> Result<(), Unsupported> {
-    if cluster.compute_members.iter().any(|querier| querier == address) {
+    if cluster.compute_members.iter().any(|member| member == address) {
         return Ok(());
     }
     let stores = |other: &&String| *other != address && !cluster.compute_members.contains(*other);

@@ -106,7 +106,7 @@ pub mod bini;
 /// The description of one product of the KaiwuDB family: its binary, queries, zones and default settings.
 #[derive(Debug)]
 pub struct KaiwudbDialect {
-    pub branch: KaiwudbVariant,
+    pub variant: KaiwudbVariant,
     pub program: ServerBinary,
     /// Direct access by SQL and gRPC. `None` if some operations require the dialect's own CLI inside a pod.
     pub direct: Option<DirectAccess>,
@@ -216,7 +216,7 @@ impl KaiwudbDialect {
             .names
             .iter()
             .copied()
-            .chain(KaiwudbReleaseTable::for_branch(self.branch).added_zones(release))
+            .chain(KaiwudbReleaseTable::for_variant(self.variant).added_zones(release))
     }
 }
 

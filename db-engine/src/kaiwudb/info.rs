@@ -26,7 +26,7 @@ const ROLES: [RoleTitle; 3] = [
 const STORAGE_ROLES: [RoleTitle; 2] = [ROLES[0], ROLES[2]];
 
 pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
-    let releases = KaiwudbReleaseTable::for_branch(dialect.branch);
+    let releases = KaiwudbReleaseTable::for_variant(dialect.variant);
     let (majority_probe, liveness_probe) = match dialect.direct {
         Some(_) => (queries::STATUS, queries::STATUS),
         None => (commands::CLUSTER_ID, commands::LIVENESS_PROBE),
@@ -71,7 +71,7 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         // No node is ready before bootstrap, but one must receive `init`.
         responds_before_ready: true,
         runs_commands: dialect.direct.is_none(),
-        topology_statements: queries::survey(dialect),
+        topology_statements: queries::topology_statements(dialect),
         majority_probe: Statement::read(majority_probe.text),
         liveness_probe: Statement::read(liveness_probe.text),
         bootstrap_statement: Some(Statement {
@@ -95,7 +95,7 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         replica_separation: Separation::Members,
         // Measured on 3.2.1: 40 almost empty replicas left a node within 99 s, the last ones 28 s apart.
         empty_move_duration: (Duration::from_secs(1), Duration::from_secs(28)),
-        backups: (dialect.branch == KaiwudbVariant::Kwdb).then_some(&KwdbBackups),
+        backups: (dialect.variant == KaiwudbVariant::Kwdb).then_some(&KwdbBackups),
         replication: None,
         durability_setting: None,
     }

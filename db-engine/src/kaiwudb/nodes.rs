@@ -86,13 +86,13 @@ pub(super) fn members(
     let mut oldest: Option<&str> = None;
     for node in nodes.iter().filter(|node| !node.is_decommissioned()) {
         let release = node.release.trim_start_matches(['v', 'V']);
-        let is_older = |it: &str| version_numbers(release) < version_numbers(it);
+        let is_older = |other: &str| version_numbers(release) < version_numbers(other);
         if node.is_live && oldest.is_none_or(is_older) {
             oldest = Some(release);
         }
         let address = strip_port(node.endpoint).to_owned();
         let earlier = members.insert(address.clone(), node.member());
-        if let Some(earlier) = earlier.filter(|it| it.regions > 0) {
+        if let Some(earlier) = earlier.filter(|earlier| earlier.regions > 0) {
             problems.push(format!(
                 "node {}, which previously ran in {}, still has {} replicas assigned",
                 earlier.id,

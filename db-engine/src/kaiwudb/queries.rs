@@ -29,7 +29,7 @@ pub const WAITS_FOR_INIT: &str = "node waiting for init";
 pub const STATUS: QuerySpec = QuerySpec { text: "node status", columns: &COLUMNS };
 
 /// The topology queries, which any node can answer.
-pub fn survey(dialect: &KaiwudbDialect) -> Vec<Statement> {
+pub fn topology_statements(dialect: &KaiwudbDialect) -> Vec<Statement> {
     let read = |show: QuerySpec| Statement::read(show.text);
     match &dialect.direct {
         Some(direct) => iter::once(STATUS).chain(direct.tables.all()).map(read).collect(),
@@ -42,11 +42,11 @@ pub(super) struct KaiwudbStatus<'a> {
     pub(super) cluster_id: String,
     pub(super) members: BTreeMap<String, TopologyMember>,
     /// Decommissioned nodes that are running.
-    pub(super) returned: BTreeMap<String, i64>,
+    pub(super) decommissioned: BTreeMap<String, i64>,
     pub(super) version: String,
-    pub(super) unsettled: Vec<String>,
+    pub(super) out_of_sync: Vec<String>,
     /// The addresses of the nodes whose locality marks them as compute-only.
-    pub(super) queriers: BTreeSet<String>,
+    pub(super) compute_members: BTreeSet<String>,
     pub(super) health: RangeHealth,
     /// The number of ranges for each replica count, including replicas that are not live.
     pub(super) replica_histogram: Vec<(u64, u64)>,
@@ -64,7 +64,7 @@ pub(super) struct RangeHealth {
     pub(super) stored: u64,
 }
 
-/// Parses the responses to [`survey`], which must be in the same order.
+/// Parses the responses to [`topology_statements`], which must be in the same order.
 ///
 /// # Errors
 /// [`ResponseError`] if a response is an error, missing or malformed.
@@ -73,7 +73,7 @@ pub fn read(dialect: &KaiwudbDialect, answers: &[Answer]) -> Result<Topology, Re
         && message.contains(WAITS_FOR_INIT)
     {
         // The later queries were not sent. This error is more useful than their missing responses.
-        let query = survey(dialect).into_iter().nth(answers.len() - 1);
+        let query = topology_statements(dialect).into_iter().nth(answers.len() - 1);
         let statement = query.map_or_else(String::new, |query| query.text);
         return Err(ResponseError::Refused { statement, code: *code, message: message.clone() });
     }
@@ -81,14 +81,14 @@ pub fn read(dialect: &KaiwudbDialect, answers: &[Answer]) -> Result<Topology, Re
         Some(direct) => read_direct(&direct.tables, answers)?,
         None => commands::read(answers)?,
     };
-    let KaiwudbStatus { members, mut queriers, health, .. } = status;
+    let KaiwudbStatus { members, mut compute_members, health, .. } = status;
     let wanted = replicas::from_zones(&status.zones);
     let open_zones = compute::unconstrained_zones(dialect, &status.version, &status.zones);
     if !open_zones.is_empty() {
-        queriers.clear();
+        compute_members.clear();
     }
     let accepts_replicas = |(address, member): &(&String, &TopologyMember)| {
-        member.state != MemberState::Leaving && !queriers.contains(*address)
+        member.state != MemberState::Leaving && !compute_members.contains(*address)
     };
     let storage_nodes = members.iter().filter(accepts_replicas).count();
     let under_replicated =
@@ -111,7 +111,7 @@ pub fn read(dialect: &KaiwudbDialect, answers: &[Answer]) -> Result<Topology, Re
         );
     }
     let unavailable = ranges(health.unavailable, "have no majority", "has no majority");
-    let left = queriers.iter().filter_map(|address| members.get_key_value(address));
+    let left = compute_members.iter().filter_map(|address| members.get_key_value(address));
     let left = left.filter(|(_, member)| member.regions > 0);
     moving.extend(left.map(|(address, member)| {
         format!("{} replicas have yet to move off {}", member.regions, host(address))
@@ -124,10 +124,10 @@ pub fn read(dialect: &KaiwudbDialect, answers: &[Answer]) -> Result<Topology, Re
         cluster_id: status.cluster_id,
         version: status.version,
         members,
-        decommissioned: status.returned,
-        out_of_sync: status.unsettled,
+        decommissioned: status.decommissioned,
+        out_of_sync: status.out_of_sync,
         moving,
-        compute_members: queriers,
+        compute_members,
         open_zones,
         leaderless: unavailable.into_iter().collect(),
         zone_replicas: wanted.max,
@@ -147,24 +147,24 @@ fn read_direct<'a>(
         let at = iter::once(STATUS).chain(tables.all()).position(|query| query == show);
         Rows::non_empty(show, at.and_then(|at| answers.get(at)))
     };
-    let mut unsettled = match tables.marks {
+    let mut out_of_sync = match tables.marks {
         Some(marks) => describe_marks(&rows(marks.show)?, marks)?,
         None => Vec::new(),
     };
     let listed = rows(tables.nodes)?;
     let all = nodes::parse_nodes(&rows(STATUS)?, &listed)?;
-    let (members, version) = nodes::members(&all, &mut unsettled);
+    let (members, version) = nodes::members(&all, &mut out_of_sync);
     let health = rows(tables.health)?;
     let first = |name| health.column(name, count).map(|all| all.first().copied().unwrap_or(0));
     let replica_histogram = rows(tables.replicas)?;
     let ranges = replica_histogram.column("ranges", count)?;
     Ok(KaiwudbStatus {
         cluster_id: rows(tables.cluster)?.first_string("cluster_id")?,
-        queriers: nodes::compute_members(&listed, &members)?,
+        compute_members: nodes::compute_members(&listed, &members)?,
         members,
-        returned: nodes::decommissioned_but_live(&all),
+        decommissioned: nodes::decommissioned_but_live(&all),
         version,
-        unsettled,
+        out_of_sync,
         health: RangeHealth {
             unavailable: first("unavailable")?,
             underreplicated: first("underreplicated")?,
@@ -200,11 +200,11 @@ pub(super) fn flag(value: &Value) -> Option<bool> {
 
 fn describe_marks(
     rows: &Rows<'_>,
-    UpgradeMarks { set_by, cleared_by: ended_by, .. }: UpgradeMarks,
+    UpgradeMarks { set_by, cleared_by, .. }: UpgradeMarks,
 ) -> Result<Vec<String>, ResponseError> {
     let marks = rows.column("node_id", count)?.into_iter().zip(rows.column("upgrading", flag)?);
-    let describe_marks = marks.filter(|(_, is_marked)| *is_marked).map(|(id, _)| {
-        format!("node {id} was marked by `{set_by}`, and only `{ended_by}` clears the mark")
+    let messages = marks.filter(|(_, is_marked)| *is_marked).map(|(id, _)| {
+        format!("node {id} was marked by `{set_by}`, and only `{cleared_by}` clears the mark")
     });
-    Ok(describe_marks.collect())
+    Ok(messages.collect())
 }

@@ -39,8 +39,9 @@ pub(super) fn read(
     let holders = ranges.column("replicas", store_ids)?;
     for (group, stores) in ranges.column("range_id", id)?.into_iter().zip(holders) {
         for store in stores {
-            let member =
-                by_store.get(&store).map_or_else(|| format!("store {store}"), |it| (*it).clone());
+            let member = by_store
+                .get(&store)
+                .map_or_else(|| format!("store {store}"), |address| (*address).clone());
             members.entry(member.clone()).or_insert(MoveRole::Frozen);
             let (kind, database) = (RegionKind::Data, String::new());
             replicas.push(ReportedReplica {

@@ -81,8 +81,8 @@ const BINI: KaiwudbReleaseTable = KaiwudbReleaseTable {
 };
 
 impl KaiwudbReleaseTable {
-    pub fn for_branch(branch: KaiwudbVariant) -> &'static Self {
-        match branch {
+    pub fn for_variant(variant: KaiwudbVariant) -> &'static Self {
+        match variant {
             KaiwudbVariant::Kwdb => &KWDB,
             KaiwudbVariant::Znbase => &ZNBASE,
             KaiwudbVariant::Cockroach => &COCKROACH,
@@ -163,7 +163,7 @@ fn check_series(from: &str, to: &str, needs_all_nodes: bool) -> Result<(), Upgra
 
 impl Releases for Kaiwudb {
     fn check_upgrade(&self, from: &str, to: &str) -> Result<(), UpgradeError> {
-        let table = KaiwudbReleaseTable::for_branch(self.dialect.branch);
+        let table = KaiwudbReleaseTable::for_variant(self.dialect.variant);
         table.upgrades.check(from, to)?;
         table.check_preparation(from, to)
     }

@@ -39,14 +39,18 @@ pub(super) struct ZoneReplicas {
 /// Collects the replica counts that the zones configure. A zone without `num_replicas` inherits its count and is skipped.
 pub(super) fn from_zones(zones: &[Zone<'_>]) -> ZoneReplicas {
     let all = || zones.iter().filter_map(|zone| Some((zone.target, zone.replicas()?)));
-    let is_system = |it: &str| SYSTEM_ZONES.contains(&it) || it.starts_with("TABLE system.");
+    let is_system =
+        |target: &str| SYSTEM_ZONES.contains(&target) || target.starts_with("TABLE system.");
     let user_zones = all().filter(|(target, _)| !is_system(target));
-    let per_database = all()
-        .filter_map(|(it, replicas)| Some((databases::zone_database(it)?.to_owned(), replicas)));
+    let per_database = all().filter_map(|(target, replicas)| {
+        Some((databases::zone_database(target)?.to_owned(), replicas))
+    });
     ZoneReplicas {
         max: user_zones.map(|(_, replicas)| replicas).max().unwrap_or(0),
         min: all().map(|(_, replicas)| replicas).min().unwrap_or(0),
-        default: all().find(|(it, _)| *it == DEFAULT_ZONE).map_or(0, |(_, replicas)| replicas),
+        default: all()
+            .find(|(target, _)| *target == DEFAULT_ZONE)
+            .map_or(0, |(_, replicas)| replicas),
         databases: per_database.collect(),
     }
 }

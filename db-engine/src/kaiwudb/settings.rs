@@ -232,7 +232,7 @@ fn bytes(text: &str) -> Option<u64> {
         Some(prefix) => (prefix, 1024_u64),
         None => (unit, 1000),
     };
-    let power = ["", "k", "m", "g", "t", "p"].iter().position(|it| *it == prefix)?;
+    let power = ["", "k", "m", "g", "t", "p"].iter().position(|known| *known == prefix)?;
     let number: f64 = number.trim().parse().ok().filter(|number| *number >= 0.0)?;
     let factor = base.checked_pow(u32::try_from(power).ok()?)?;
     #[expect(

@@ -34,8 +34,8 @@ const JOIN_MS: u64 = 1_000;
 /// A simulated cluster. Times are milliseconds on a monotonic clock that the caller supplies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KaiwudbSim {
-    #[serde(default, skip_serializing_if = "KaiwudbVariant::is_default")]
-    branch: KaiwudbVariant,
+    #[serde(rename = "branch", default, skip_serializing_if = "KaiwudbVariant::is_default")]
+    variant: KaiwudbVariant,
     cluster_id: String,
     version: String,
     #[serde(rename = "is_founded")]
@@ -106,9 +106,9 @@ impl SimulatedNode {
 }
 
 impl KaiwudbSim {
-    pub fn new(branch: KaiwudbVariant, cluster_id: &str, version: &str) -> Self {
+    pub fn new(variant: KaiwudbVariant, cluster_id: &str, version: &str) -> Self {
         Self {
-            branch,
+            variant,
             cluster_id: cluster_id.to_owned(),
             version: version.to_owned(),
             is_bootstrapped: false,
@@ -136,7 +136,9 @@ impl KaiwudbSim {
         match self.nodes.values_mut().find(is_same_node) {
             Some(node) if node.is_up => {}
             Some(node) => (node.is_up, node.changed_ms) = (true, now_ms),
-            None => drop(self.waiting.insert(address.to_owned(), store.to_owned())),
+            None => {
+                self.waiting.insert(address.to_owned(), store.to_owned());
+            }
         }
         self.admit_waiting(now_ms);
     }
@@ -188,12 +190,12 @@ impl KaiwudbSim {
     }
 
     fn dialect(&self) -> &'static KaiwudbDialect {
-        Kaiwudb::for_variant(self.branch).dialect
+        Kaiwudb::for_variant(self.variant).dialect
     }
 
     /// The default cluster settings of the simulated product. KaiwuDB 1's defaults are unknown, so ZNBase's are used instead.
     fn default_settings(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        let dialect = if self.branch == KaiwudbVariant::Bini { &ZNBASE } else { self.dialect() };
+        let dialect = if self.variant == KaiwudbVariant::Bini { &ZNBASE } else { self.dialect() };
         dialect.settings.defaults()
     }
 
@@ -215,7 +217,8 @@ impl KaiwudbSim {
         let mut nodes = std::mem::take(&mut self.nodes);
         for (_, mut node) in std::mem::take(&mut nodes) {
             let member = observed.members.get(&node.address);
-            node.is_decommissioning = member.is_some_and(|it| it.state == MemberState::Leaving);
+            node.is_decommissioning =
+                member.is_some_and(|member| member.state == MemberState::Leaving);
             node.replicas = member.map_or(0, |member| member.regions);
             let id = member.map_or(self.next_id, |member| member.id);
             self.next_id = self.next_id.max(id + 1);

@@ -34,7 +34,7 @@ pub fn workload(
 ) -> Workload {
     let program = &dialect.program;
     // The binary does not read this variable; its arguments refer to it.
-    let host = ProcessKind::Node(dialect.branch).address_variable();
+    let host = ProcessKind::Node(dialect.variant).address_variable();
     let is_secured = !cluster.is_insecure;
     let health = |path, (period_seconds, failures)| Probe {
         check: ProbeCheck::Http { uses_tls: is_secured, port: HTTP_PORT, path },
@@ -135,7 +135,7 @@ fn command(
 /// is harmless.
 fn seeds(first: &str) -> impl Iterator<Item = String> {
     let (name, domain) = first.split_once('.').unwrap_or((first, ""));
-    let pool = name.trim_end_matches(|it: char| it.is_ascii_digit()).to_owned();
+    let pool = name.trim_end_matches(|character: char| character.is_ascii_digit()).to_owned();
     let domain = domain.to_owned();
     (0..SEED_COUNT).map(move |ordinal| format!("{pool}{ordinal}.{domain}"))
 }

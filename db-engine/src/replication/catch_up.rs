@@ -70,7 +70,7 @@ impl CatchUp {
     ) -> Verdict {
         let marked_at = *self.marked_at.get_or_insert(now);
         let verdicts: Vec<Verdict> =
-            links.iter().map(|it| self.evaluate_link(it, seen, now)).collect();
+            links.iter().map(|link| self.evaluate_link(link, seen, now)).collect();
         let open = verdicts.into_iter().filter(|verdict| *verdict != Verdict::CaughtUp);
         match open.min_by_key(|verdict| matches!(verdict, Verdict::Waiting(_))) {
             Some(verdict) => verdict,
@@ -92,7 +92,8 @@ impl CatchUp {
             LinkState::Unknown(_) => Verdict::Waiting(link.to_string()),
             LinkState::Measured(stream) => self.evaluate_stream(link, stream, now),
             LinkState::Unmetered(processes) => {
-                let [one, other] = processes.map(|it| *seen.entry(it.to_owned()).or_insert(now));
+                let [one, other] =
+                    processes.map(|process| *seen.entry(process.to_owned()).or_insert(now));
                 if now >= one.max(other) + UNMETERED_WAIT {
                     return Verdict::CaughtUp;
                 }
@@ -120,12 +121,12 @@ impl CatchUp {
         let state = (stream.copied, stream.is_sending);
         mark.unchanged = mark.unchanged.filter(|(before, _)| *before == state);
         let (_, since) = *mark.unchanged.get_or_insert((state, now));
-        match stream.is_sending {
-            false if now >= since + STALL => Verdict::Stalled(link.to_string()),
-            true if now >= since + BLOCKED => {
-                Verdict::Blocked { link: link.to_string(), sender: host(link.sender).to_owned() }
-            }
-            _ => Verdict::Waiting(link.to_string()),
+        if !stream.is_sending && now >= since + STALL {
+            Verdict::Stalled(link.to_string())
+        } else if stream.is_sending && now >= since + BLOCKED {
+            Verdict::Blocked { link: link.to_string(), sender: host(link.sender).to_owned() }
+        } else {
+            Verdict::Waiting(link.to_string())
         }
     }
 }

@@ -98,7 +98,9 @@ impl ReplicaComparison {
                 Some(gap) if self.suspects.contains_key(&bucket) => {
                     return ComparisonVerdict::Gap(gap);
                 }
-                Some(gap) => drop(self.suspects.insert(bucket, gap)),
+                Some(gap) => {
+                    self.suspects.insert(bucket, gap);
+                }
                 None => {
                     self.equal.insert(bucket);
                     self.suspects.remove(&bucket);

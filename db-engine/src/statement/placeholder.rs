@@ -95,7 +95,8 @@ impl Statement {
 
     /// The statement's text with sensitive values redacted, for plans, logs and errors.
     pub fn redacted(&self) -> String {
-        self.filled(|it| (*it == Parameter::Sensitive).then(|| HIDDEN.to_owned())).text
+        self.filled(|parameter| (*parameter == Parameter::Sensitive).then(|| HIDDEN.to_owned()))
+            .text
     }
 
     /// Adds member id placeholders to a statement from a plan older than format 1.15. Such plans mark a member only by
@@ -105,7 +106,7 @@ impl Statement {
         let mut parts = self.text.split('<');
         let start = Self { text: parts.next().unwrap_or_default().to_owned(), ..self.clone() };
         parts.fold(start, |statement, part| {
-            match part.split_once('>').filter(|it| is_member(it.0)) {
+            match part.split_once('>').filter(|parts| is_member(parts.0)) {
                 Some((address, rest)) => statement.member_id(address).then(rest),
                 None => statement.then("<").then(part),
             }

@@ -104,7 +104,8 @@ impl Backups for TdengineBackups {
 
 /// taosdump splits its arguments at spaces, `,`, `=` and `|`, and writes the name into SQL strings without escaping it.
 fn check_name(name: &str) -> Result<(), String> {
-    let is_plain = name.chars().all(|it| it.is_alphanumeric() || "_-".contains(it));
+    let is_plain =
+        name.chars().all(|character| character.is_alphanumeric() || "_-".contains(character));
     if is_plain && !name.is_empty() && !name.starts_with('-') {
         return Ok(());
     }
@@ -131,7 +132,8 @@ fn directory(database: &str) -> String {
 /// databases, and keeps the choice when other members or databases are added or removed.
 fn exporter<'a>(topology: &'a Topology, database: &str) -> Result<&'a str, String> {
     // taosdump hangs on a vgroup that does not respond.
-    if let Some((address, _)) = topology.sole_replicas.iter().find(|it| it.1.contains_key(database))
+    if let Some((address, _)) =
+        topology.sole_replicas.iter().find(|entry| entry.1.contains_key(database))
     {
         let host = host(address);
         return Err(format!(
@@ -144,7 +146,8 @@ fn exporter<'a>(topology: &'a Topology, database: &str) -> Result<&'a str, Strin
         address.bytes().chain(database.bytes()).fold(0xcbf2_9ce4_8422_2325, step)
     };
     let members = topology.members.iter();
-    let able = members.filter(|(_, it)| it.state == MemberState::Running && it.regions > 0);
+    let able =
+        members.filter(|(_, member)| member.state == MemberState::Running && member.regions > 0);
     let chosen = able.map(|(address, _)| address.as_str()).max_by_key(weight);
     chosen.ok_or_else(|| "no dnode with vnodes is running".to_owned())
 }

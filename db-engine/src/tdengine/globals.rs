@@ -77,7 +77,7 @@ pub fn defaults() -> BTreeMap<String, String> {
 /// [`ResponseError`] if the response is refused, missing or malformed.
 pub fn read(response: Option<&Answer>) -> Result<BTreeMap<String, String>, ResponseError> {
     let rows = Rows::non_empty(VARIABLES, response)?;
-    let text = |column| rows.column(column, |it| Some(it.as_str().unwrap_or_default()));
+    let text = |column| rows.column(column, |cell| Some(cell.as_str().unwrap_or_default()));
     let rows = text("name")?.into_iter().zip(text("value")?).zip(text("category")?);
     let is_secret = |name: &str| name.to_ascii_lowercase().contains("access");
     let global = rows.filter(|((name, _), category)| *category == "global" && !is_secret(name));

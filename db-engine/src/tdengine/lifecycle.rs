@@ -34,7 +34,8 @@ kill -TERM 1
 /// Returns the container command. Comments and indentation are stripped, so that editing them does not change the pod
 /// template.
 pub fn start_command() -> Vec<String> {
-    let code = START.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));
+    let code =
+        START.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     bash(&code.flat_map(|line| [line, "\n"]).collect::<String>())
 }
 

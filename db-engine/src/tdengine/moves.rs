@@ -70,7 +70,9 @@ pub fn split_group(group: i64, reason: String) -> DatabaseChange {
 /// code 951). TDengine replaces one replica at a time, and responds when it has finished.
 pub fn move_group(group: i64, members: &BTreeSet<String>, reason: String) -> DatabaseChange {
     let start = Statement::long_running(format!("REDISTRIBUTE VGROUP {group}"));
-    let statement = members.iter().fold(start, |it, address| it.then(" DNODE ").member_id(address));
+    let statement = members
+        .iter()
+        .fold(start, |statement, address| statement.then(" DNODE ").member_id(address));
     DatabaseChange {
         name: format!("vgroup/{group}"),
         title: format!("move vgroup {group}"),

@@ -180,7 +180,7 @@ fn declared(wanted: &DatabaseSpec) -> impl Iterator<Item = (&'static DatabaseOpt
 /// # Errors
 /// TDengine would reject the statement.
 pub(super) fn create_clauses(name: &str, wanted: &DatabaseSpec) -> Result<String, Unsupported> {
-    let duration = wanted.options.get("duration").and_then(|it| period_ms(it));
+    let duration = wanted.options.get("duration").and_then(|period| period_ms(period));
     if duration.is_some_and(|ms| ms > NEW_DURATION_MS_MAX) {
         return Err(Unsupported::new(
             format!(
@@ -218,18 +218,20 @@ pub(super) fn pending_changes(
     topology: &Topology,
 ) -> Vec<Result<DatabaseChange, Unsupported>> {
     let mut options = topology.database_options.get(name).cloned().unwrap_or_default();
-    let differing = declared(wanted).filter(|(it, value)| options.get(it.name) != Some(*value));
-    let mut changes: Vec<_> =
-        differing.map(|(it, value)| alter(name, it, (options.get(it.name), value))).collect();
+    let differing =
+        declared(wanted).filter(|(option, value)| options.get(option.name) != Some(*value));
+    let mut changes: Vec<_> = differing
+        .map(|(option, value)| alter(name, option, (options.get(option.name), value)))
+        .collect();
     // The stack was validated against the defaults, but an existing database can have other values.
-    let keep = topology.databases.get(name).and_then(|it| it.keep_days);
+    let keep = topology.databases.get(name).and_then(|database| database.keep_days);
     let keeps_retention = wanted.retention_days.is_none_or(|days| Some(days) == keep);
     if changes.iter().all(Result::is_ok) && !(changes.is_empty() && keeps_retention) {
         options.extend(wanted.options.clone());
         let retention_days = wanted.retention_days.or(keep);
         let result = check(&DatabaseSpec { options, retention_days, ..wanted.clone() });
-        changes.extend(result.err().map(|(_, it)| {
-            Err(Unsupported::new(format!("database `{name}`: {}", it.reason), it.help))
+        changes.extend(result.err().map(|(_, problem)| {
+            Err(Unsupported::new(format!("database `{name}`: {}", problem.reason), problem.help))
         }));
     }
     changes

@@ -86,7 +86,7 @@ fn mnode_changes(
     let mut missing = VecDeque::from(missing);
     let surplus = topology.voters.iter().filter(|(address, _)| !wanted.contains(address));
     let mut surplus: Vec<(&String, bool)> =
-        surplus.map(|(it, voter)| (it, voter.is_leader)).collect();
+        surplus.map(|(address, voter)| (address, voter.is_leader)).collect();
     // Drop the leader first. Otherwise leadership could pass to a surplus mnode that has no restart planned.
     surplus.sort_by_key(|(address, is_leader)| (!is_leader, *address));
     let (mut count, mut changes, mut leader_has_moved) = (topology.voters.len(), Vec::new(), false);
@@ -165,7 +165,8 @@ const DEFAULT_VGROUPS: u32 = 2;
 
 /// Returns the free vnode capacity of each dnode, if all of them report their limit.
 fn free_capacity(topology: &Topology) -> Option<Vec<u64>> {
-    let capacity = |it: &TopologyMember| Some(it.regions_max?.saturating_sub(it.regions));
+    let capacity =
+        |member: &TopologyMember| Some(member.regions_max?.saturating_sub(member.regions));
     topology.members.values().map(capacity).collect()
 }
 

@@ -61,12 +61,13 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
     let leaderless =
         leaderless.into_iter().map(|id| format!("vgroup {id} has no leader")).collect();
     let unreachable = voters.iter().filter(|(_, voter)| voter.state == MemberState::Unknown);
-    out_of_sync.extend(unreachable.map(|(it, voter)| match members[it].state {
-        MemberState::Unknown => format!("{} has an mnode and is offline", host(it)),
-        _ => format!("the mnode on {} is not in sync: {}", host(it), voter.status),
+    out_of_sync.extend(unreachable.map(|(address, voter)| match members[address].state {
+        MemberState::Unknown => format!("{} has an mnode and is offline", host(address)),
+        _ => format!("the mnode on {} is not in sync: {}", host(address), voter.status),
     }));
-    let queriers = Rows::new(QNODES, responses.get(8))?.strings("endpoint")?;
-    let queriers = queriers.into_iter().map(|it| strip_port(it).to_owned()).collect();
+    let compute_members = Rows::new(QNODES, responses.get(8))?.strings("endpoint")?;
+    let compute_members =
+        compute_members.into_iter().map(|endpoint| strip_port(endpoint).to_owned()).collect();
     Ok(Topology {
         cluster_id,
         version,
@@ -74,7 +75,7 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
         members,
         voters,
         leader_since: leader_since(&rows(3)?),
-        compute_members: queriers,
+        compute_members,
         databases,
         database_durability: durability::read(&rows(4)?)?,
         database_options: options::read(&rows(4)?)?,
@@ -166,7 +167,7 @@ fn leader_since(rows: &Rows<'_>) -> Option<String> {
 fn databases(rows: &Rows<'_>) -> Result<BTreeMap<String, ObservedDatabase>, ResponseError> {
     let number = |value: &Value| match value {
         Value::Null => Some(0),
-        value => value.as_u64().and_then(|it| u32::try_from(it).ok()),
+        value => value.as_u64().and_then(|number| u32::try_from(number).ok()),
     };
     let (names, statuses) = (rows.strings("name")?, rows.strings("status")?);
     let (replicas, groups) = (rows.column("replica", number)?, rows.column("vgroups", number)?);
@@ -210,7 +211,9 @@ fn out_of_sync(
 ) -> Result<(Vec<String>, BTreeSet<i64>), ResponseError> {
     let by_dnode: BTreeMap<i64, (&str, &str)> = members
         .iter()
-        .map(|(address, it)| (it.id, (host(address), it.since.as_deref().unwrap_or_default())))
+        .map(|(address, member)| {
+            (member.id, (host(address), member.since.as_deref().unwrap_or_default()))
+        })
         .collect();
     let (dnodes, vgroups) = (rows.ids("dnode_id")?, rows.ids("vgroup_id")?);
     let (statuses, starts) = (rows.strings("status")?, rows.strings("start_time")?);

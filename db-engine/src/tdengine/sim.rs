@@ -225,7 +225,11 @@ impl TdengineSim {
                 if self.clusters[index].process_next_event() {
                     self.hang_if_peer_unresolved(index, previous_leader, at);
                     self.resume_waiting(index, at);
-                } else if self.clusters[index].transactions.values().all(|it| it.ended) {
+                } else if self.clusters[index]
+                    .transactions
+                    .values()
+                    .all(|transaction| transaction.ended)
+                {
                     // An empty member waits until its predecessor is dropped, or until it can be registered.
                     self.wake(at);
                 }
@@ -303,7 +307,8 @@ impl TdengineSim {
 
     /// Marks a newly elected mnode leader as stuck if it cannot resolve the name of another mnode.
     fn hang_if_peer_unresolved(&mut self, index: usize, previous_leader: Option<i64>, now_ms: u64) {
-        let Some(leader) = self.clusters[index].leader.filter(|it| previous_leader != Some(*it))
+        let Some(leader) =
+            self.clusters[index].leader.filter(|leader| previous_leader != Some(*leader))
         else {
             return;
         };
@@ -384,8 +389,12 @@ impl TdengineSim {
             identity.map_or(0, |identity| self.mnodes_resolve_ms(identity.cluster, identity.dnode));
         if is_stopped && resolve_ms > now_ms {
             match resolve_ms {
-                u64::MAX => drop(self.waiting.insert(address.to_owned())),
-                at => drop(self.entrypoint_polls.insert((at, address.to_owned()))),
+                u64::MAX => {
+                    self.waiting.insert(address.to_owned());
+                }
+                at => {
+                    self.entrypoint_polls.insert((at, address.to_owned()));
+                }
             }
             return;
         }

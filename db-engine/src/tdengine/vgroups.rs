@@ -50,7 +50,7 @@ pub(super) fn parse_replica_map(
         members.iter().filter(|(_, member)| can_hold(member)).collect();
     members.sort_by_key(|(_, member)| member.id);
     let replicas = parse_replicas(rows, &members, sizes)?;
-    let members = members.into_iter().map(|(address, member)| (address.clone(), duty(member)));
+    let members = members.into_iter().map(|(address, member)| (address.clone(), move_role(member)));
     ReplicaMap::new(members.collect(), replicas).map_err(|_| rows.invalid_column(SLOTS[0].0))
 }
 
@@ -100,8 +100,11 @@ fn vnodes<'a>(rows: &Rows<'a>) -> Result<Vec<VnodeSlot<'a>>, ResponseError> {
     for (dnode, status) in SLOTS {
         // An unused slot is null.
         let holders =
-            rows.column(dnode, |it| if it.is_null() { Some(None) } else { it.as_i64().map(Some) })?;
-        let roles = rows.column(status, |it| Some(it.as_str().unwrap_or_default()))?;
+            rows.column(
+                dnode,
+                |cell| if cell.is_null() { Some(None) } else { cell.as_i64().map(Some) },
+            )?;
+        let roles = rows.column(status, |cell| Some(cell.as_str().unwrap_or_default()))?;
         let used = holders.into_iter().zip(roles).enumerate();
         vnodes.extend(
             used.filter_map(|(at, (dnode, role))| Some(VnodeSlot { row: at, dnode: dnode?, role })),
@@ -129,14 +132,16 @@ pub(super) fn stable(
         leaders[at] += u32::from(matches!(role, "leader" | "assigned leader"));
         let address = addresses.get(&dnode).filter(|_| role == "follower" || is_leader(role));
         match (address, &mut holders[at]) {
-            (Some(address), Some(holders)) => drop(holders.insert((*address).clone())),
+            (Some(address), Some(holders)) => {
+                holders.insert((*address).clone());
+            }
             (_, holders) => *holders = None,
         }
     }
     let stable = groups.into_iter().zip(holders).zip(leaders);
     Ok(stable
         .filter(|(_, leader_count)| *leader_count == 1)
-        .filter_map(|((id, it), _)| Some((id, it?)))
+        .filter_map(|((id, holders), _)| Some((id, holders?)))
         .collect())
 }
 
@@ -146,8 +151,11 @@ pub(super) fn stable(
 /// [`ResponseError`] if the response is malformed.
 pub(super) fn leaderless(rows: &Rows<'_>) -> Result<Vec<i64>, ResponseError> {
     let groups = rows.ids("vgroup_id")?;
-    let with_leader: BTreeSet<usize> =
-        vnodes(rows)?.into_iter().filter(|it| is_leader(it.role)).map(|it| it.row).collect();
+    let with_leader: BTreeSet<usize> = vnodes(rows)?
+        .into_iter()
+        .filter(|vnode| is_leader(vnode.role))
+        .map(|vnode| vnode.row)
+        .collect();
     Ok((0..groups.len()).filter(|at| !with_leader.contains(at)).map(|at| groups[at]).collect())
 }
 
@@ -163,7 +171,8 @@ pub(super) fn sole_replicas(
     let mut holders = vec![Vec::new(); groups.len()];
     vnodes(rows)?.into_iter().for_each(|vnode| holders[vnode.row].push(vnode.dnode));
     let mut by_member: BTreeMap<String, BTreeMap<String, Vec<i64>>> = BTreeMap::new();
-    for (address, down) in members.iter().filter(|(_, it)| it.state == MemberState::Unknown) {
+    for (address, down) in members.iter().filter(|(_, member)| member.state == MemberState::Unknown)
+    {
         let indexes = (0..groups.len()).filter(|at| holders[*at] == [down.id]);
         for at in indexes {
             let by_database = by_member.entry(address.clone()).or_default();
@@ -185,7 +194,7 @@ fn can_hold(member: &TopologyMember) -> bool {
 }
 
 /// Returns a dnode's role in rebalancing, which determines whether vnodes can move to the dnode and away from it.
-fn duty(member: &TopologyMember) -> MoveRole {
+fn move_role(member: &TopologyMember) -> MoveRole {
     match member.state {
         MemberState::Running if member.regions_max == Some(0) => MoveRole::Draining,
         MemberState::Running => MoveRole::Balanced,

@@ -97,7 +97,7 @@ fn exec_probe(command: Vec<String>, (period_seconds, failures): (u32, u32)) -> P
 /// Reserved and invalid setting names are skipped; validation has already rejected them.
 fn env(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(String, EnvValue)> {
     let mut settings: BTreeMap<&str, String> = defaults();
-    let reserved = |name: &str| RESERVED.iter().any(|&(it, _)| it == name);
+    let reserved = |name: &str| RESERVED.iter().any(|&(reserved, _)| reserved == name);
     let in_template =
         |(name, _): &(&String, &String)| !globals::is_set_by_statement(&cluster.version, name);
     for (name, value) in cluster.settings.iter().filter(in_template).chain(&pool.settings) {

@@ -11,15 +11,17 @@ const MEMORY: &str = "tsinfra derives the JVM's memory from the pool's `resource
 /// Returns advice for a user who sets the variable `name`, or `None` if the engine does not depend on the variable. The variables
 /// of a pool's [`Workload`](super::Workload) are reserved too.
 pub fn why_reserved(engine: EngineKind, name: &str) -> Option<&'static str> {
-    let starts_with = |prefixes: &[&str]| prefixes.iter().any(|it| name.starts_with(it));
-    let ends_with = |suffixes: &[&str]| suffixes.iter().any(|it| name.ends_with(it));
+    let starts_with = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
+    let ends_with = |suffixes: &[&str]| suffixes.iter().any(|suffix| name.ends_with(suffix));
     match engine {
         _ if name == "TZ" => Some("set the cluster's `timezone` instead"),
         _ if ["PATH", "POD_NAME", "POD_ZONE"].contains(&name) || starts_with(&["TSINFRA_"]) => {
             Some(MANAGED)
         }
         // The start script writes every lower-case variable into the configuration file.
-        EngineKind::Iotdb if name.starts_with(|it: char| it.is_ascii_lowercase()) => Some(SETTING),
+        EngineKind::Iotdb if name.starts_with(|first: char| first.is_ascii_lowercase()) => {
+            Some(SETTING)
+        }
         EngineKind::Iotdb
             if ends_with(&["_JMX_OPTS", "_HEAP_MEMORY", "_HEAP_SIZE", "MEMORY_SIZE"]) =>
         {

@@ -35,7 +35,7 @@ impl RecordedLine {
     pub(crate) fn dialect(&self) -> SqlDialect {
         let is_table_dialect =
             [rest::TABLE_QUERY, rest::TABLE_NON_QUERY].contains(&self.text("path"));
-        if is_table_dialect { SqlDialect::ResultTable } else { SqlDialect::Standard }
+        if is_table_dialect { SqlDialect::TableModel } else { SqlDialect::Standard }
     }
 
     pub(crate) fn answer(&self) -> Answer {

@@ -28,7 +28,7 @@ fn rows_are_sorted_and_end_at_or_before_the_newest_release() {
     let mut tables =
         vec![(EngineKind::Iotdb, iotdb::releases::TABLE.map(|row| row.since).to_vec())];
     for branch in KaiwudbVariant::ALL {
-        let rows = kaiwudb::releases::KaiwudbReleaseTable::for_branch(branch).rows;
+        let rows = kaiwudb::releases::KaiwudbReleaseTable::for_variant(branch).rows;
         tables.push((EngineKind::Kaiwudb(branch), rows.iter().map(|row| row.since).collect()));
     }
     for (kind, rows) in tables {

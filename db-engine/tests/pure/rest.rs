@@ -123,7 +123,7 @@ proptest! {
         let rows = rows.into_iter().map(|(number, text)| vec![json!(number), json!(text)]);
         let columns = vec!["Number".to_owned(), "Text".to_owned()];
         let answer = Answer::ResultTable(ResultTable { columns, rows: rows.collect() });
-        for dialect in [SqlDialect::Standard, SqlDialect::ResultTable] {
+        for dialect in [SqlDialect::Standard, SqlDialect::TableModel] {
             let (http, body) = rest::render(dialect, &answer);
             let parsed = rest::parse(dialect, http, body.to_string().as_bytes());
             prop_assert_eq!(parsed.as_ref(), Ok(&answer));
@@ -152,7 +152,7 @@ fn responses_of_the_current_release_are_tables() {
     for line in include_str!("recorded/rest-2.0.12.jsonl").lines() {
         let line: serde_json::Value = serde_json::from_str(line).unwrap();
         let dialect =
-            if line["dialect"] == "table" { SqlDialect::ResultTable } else { SqlDialect::Standard };
+            if line["dialect"] == "table" { SqlDialect::TableModel } else { SqlDialect::Standard };
         let Ok(Answer::ResultTable(table)) =
             rest::parse(dialect, 200, line["response"].to_string().as_bytes())
         else {

@@ -46,7 +46,8 @@ pub(crate) fn build(
     trace: Trace,
 ) -> Result<Client, Error> {
     let credentials = KubeCredentials::take_from_config(&mut config).map_err(Error::Auth)?;
-    let identity = credentials.as_ref().map(|it| it.initial_identity()).unwrap_or_default();
+    let identity =
+        credentials.as_ref().map(|credentials| credentials.initial_identity()).unwrap_or_default();
     let connect = connector_for(proxy)?;
     let sender = connect(&identity.apply_to(&config))?;
     let service = ServiceBuilder::new()
@@ -81,8 +82,8 @@ impl AuthenticatedSender {
         let result = self.send(request).await;
         let is_rejected = match &result {
             Ok(response) => response.status() == StatusCode::UNAUTHORIZED,
-            Err(error) => std::iter::successors(error.source(), |it| it.source())
-                .any(|it| it.to_string().contains("fatal alert")),
+            Err(error) => std::iter::successors(error.source(), |cause| cause.source())
+                .any(|cause| cause.to_string().contains("fatal alert")),
         };
         let expired = || {
             let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);

@@ -281,7 +281,7 @@ impl TlsIdentity {
         }
         if let Some(ca_bundle) = &self.ca_bundle {
             let certificates = CertificateDer::pem_slice_iter(ca_bundle).flatten();
-            config.root_cert = Some(certificates.map(|it| it.to_vec()).collect());
+            config.root_cert = Some(certificates.map(|certificate| certificate.to_vec()).collect());
         }
         config
     }

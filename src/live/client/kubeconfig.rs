@@ -99,10 +99,14 @@ mod tests {
         let text = "{clusters: [{name: a, cluster: {server: 'localhost:8001', tls-server-name: ''}}, \
                     {name: b, cluster: {server: 'https://b/', certificate-authority: /etc/}}]}";
         let read = normalize(Kubeconfig::from_yaml(text).expect("YAML"));
-        let clusters: Vec<_> = read.clusters.into_iter().filter_map(|it| it.cluster).collect();
-        let servers: Vec<_> = clusters.iter().filter_map(|it| it.server.as_deref()).collect();
+        let clusters: Vec<_> =
+            read.clusters.into_iter().filter_map(|named| named.cluster).collect();
+        let servers: Vec<_> =
+            clusters.iter().filter_map(|cluster| cluster.server.as_deref()).collect();
         assert_eq!(servers, ["http://localhost:8001", "https://b/"]);
-        let left = clusters.iter().map(|it| (&it.tls_server_name, &it.certificate_authority));
+        let left = clusters
+            .iter()
+            .map(|cluster| (&cluster.tls_server_name, &cluster.certificate_authority));
         assert!(left.into_iter().all(|left| left == (&None, &None)));
     }
 

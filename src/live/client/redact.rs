@@ -45,14 +45,17 @@ pub(crate) fn header(name: &HeaderName, value: &HeaderValue) -> String {
 /// Returns the secrets in a request's headers, in every encoding in which a response might echo them.
 pub(crate) fn secrets(headers: &HeaderMap) -> Vec<String> {
     let mut secrets = Vec::new();
-    let secret = headers.iter().filter(|(name, it)| it.is_sensitive() || is_secret(name.as_str()));
+    let secret =
+        headers.iter().filter(|(name, value)| value.is_sensitive() || is_secret(name.as_str()));
     for value in secret.filter_map(|(_, value)| value.to_str().ok()) {
         let token = value.split_once(' ').map_or(value, |(_, token)| token);
         secrets.push(token.to_owned());
         let login = STANDARD.decode(token).ok().and_then(|login| String::from_utf8(login).ok());
         // A password that equals the user name, as in vendor defaults, is not a secret.
-        if let Some((_, password)) =
-            login.as_deref().and_then(|it| it.split_once(':')).filter(|(user, it)| user != it)
+        if let Some((_, password)) = login
+            .as_deref()
+            .and_then(|login| login.split_once(':'))
+            .filter(|(user, password)| user != password)
         {
             secrets.push(password.to_owned());
             let json_escaped = Value::from(password).to_string();
@@ -89,9 +92,10 @@ fn redact_value(value: &mut Value, is_in_secret: bool) {
             let kind = fields.get("kind").and_then(Value::as_str);
             let is_in_secret = is_in_secret || matches!(kind, Some("Secret" | "SecretList"));
             // A name-value pair, such as a container's environment variable.
-            let names = ["name", "variable"].iter().filter_map(|it| fields.get(*it)?.as_str());
+            let names =
+                ["name", "variable"].iter().filter_map(|field| fields.get(*field)?.as_str());
             let is_secret_pair =
-                names.into_iter().any(|it| is_secret(it) || looks_secret(it, HIDDEN));
+                names.into_iter().any(|name| is_secret(name) || looks_secret(name, HIDDEN));
             for (name, value) in fields {
                 let is_content = ["data", "stringData", "annotations"].contains(&name.as_str());
                 let has_secret_name = is_secret(name) || is_secret_pair && name == "value";

@@ -180,22 +180,22 @@ impl ApiClient {
 
     /// Sends a request, and retries while the server throttles it (429, or 503 with `Retry-After`). This is safe for
     /// writes, because the server did not process the request.
-    pub(crate) async fn send(&self, call: &ApiRequest) -> Result<Value, ApiError> {
-        self.send_with_retries(call).await?.decode()
+    pub(crate) async fn send(&self, request: &ApiRequest) -> Result<Value, ApiError> {
+        self.send_with_retries(request).await?.decode()
     }
 
     /// Sends a request like [`Self::send`], and also returns the server's warnings.
     pub(crate) async fn send_with_warnings(
         &self,
-        call: &ApiRequest,
+        request: &ApiRequest,
     ) -> (Result<Value, ApiError>, Vec<String>) {
-        match self.send_with_retries(call).await {
+        match self.send_with_retries(request).await {
             Ok(reply) => (reply.decode(), reply.warnings),
             Err(error) => (Err(error), Vec::new()),
         }
     }
 
-    async fn send_with_retries(&self, call: &ApiRequest) -> Result<RawResponse, ApiError> {
+    async fn send_with_retries(&self, request: &ApiRequest) -> Result<RawResponse, ApiError> {
         let started = Instant::now();
         let mut attempts = 1;
         loop {
@@ -209,7 +209,7 @@ impl ApiClient {
                     is_transient: false,
                 }));
             }
-            let reply = timeout(self.request_timeout, self.send_once(call)).await;
+            let reply = timeout(self.request_timeout, self.send_once(request)).await;
             let reply = reply.unwrap_or_else(|_| Err(self.timeout_error()))?;
             let pause = match reply.retry_delay() {
                 Some(pause) if attempts < THROTTLED_ATTEMPTS => self.retries.with_jitter(pause),
@@ -223,7 +223,7 @@ impl ApiClient {
                 "{} is busy (HTTP {}); retrying {} in {}s (attempt {attempts} of {THROTTLED_ATTEMPTS})",
                 self.server,
                 reply.code,
-                call.describe(),
+                request.describe(),
                 pause.as_secs().max(1),
             ));
             sleep(pause).await;
@@ -232,15 +232,16 @@ impl ApiClient {
 
     /// Sends a GET request. Reads are idempotent, so transient failures are retried.
     pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
-        let call = ApiRequest::get(path.to_owned());
-        let send = async || self.send_with_retries(&call).await?.decode();
+        let request = ApiRequest::get(path.to_owned());
+        let send = async || self.send_with_retries(&request).await?.decode();
         for pause in READ_RETRY_DELAYS {
             let started = Instant::now();
             match send().await {
                 Err(error) if is_transient(&error) && started.elapsed() < SLOW_FAILURE => {
                     let message = error.message();
-                    let _notice =
-                        self.retries.register(format!("retrying {}: {message}", call.describe()));
+                    let _notice = self
+                        .retries
+                        .register(format!("retrying {}: {message}", request.describe()));
                     sleep(self.retries.with_jitter(pause)).await;
                 }
                 result => return result,
@@ -258,8 +259,11 @@ impl ApiClient {
         }
     }
 
-    pub(crate) async fn open_stream(&self, call: &ApiRequest) -> Result<Response<Body>, ApiError> {
-        let sent = timeout(self.request_timeout, self.client.send(call.build()?)).await;
+    pub(crate) async fn open_stream(
+        &self,
+        request: &ApiRequest,
+    ) -> Result<Response<Body>, ApiError> {
+        let sent = timeout(self.request_timeout, self.client.send(request.build()?)).await;
         let response = match sent {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => {
@@ -280,10 +284,10 @@ impl ApiClient {
         ApiError::Transport(TransportError { message, sent: true, is_transient: true })
     }
 
-    async fn send_once(&self, call: &ApiRequest) -> Result<RawResponse, ApiError> {
+    async fn send_once(&self, request: &ApiRequest) -> Result<RawResponse, ApiError> {
         let failed =
             |error: &kube::Error| ApiError::Transport(transport_error(&self.server, error));
-        let response = self.client.send(call.build()?).await.map_err(|error| failed(&error))?;
+        let response = self.client.send(request.build()?).await.map_err(|error| failed(&error))?;
         let code = response.status().as_u16();
         let retry_after = response.headers().get(RETRY_AFTER);
         let retry_after = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
@@ -401,8 +405,8 @@ mod tests {
     async fn reports_pending_retry() {
         let run = async {
             let (api, _) = server(vec![Busy, Respond(200, serde_json::json!({ "a": 1 }))]).await;
-            let call = ApiRequest::get("/api/v1/pods?limit=1".to_owned());
-            let mut pending = std::pin::pin!(api.send(&call));
+            let request = ApiRequest::get("/api/v1/pods?limit=1".to_owned());
+            let mut pending = std::pin::pin!(api.send(&request));
             let early = Duration::from_millis(500);
             assert!(timeout(early, &mut pending).await.is_err(), "the request did not wait");
             let notice = api.retries.oldest_reason().expect("a reason");
@@ -423,8 +427,8 @@ mod tests {
         let run = async {
             let busy = || vec![Busy, Respond(200, serde_json::json!({}))];
             let (api, log) = server(busy()).await;
-            let call = ApiRequest::get("/api/v1/pods".to_owned());
-            let late = api.with_deadline(Duration::from_millis(100)).send(&call).await;
+            let request = ApiRequest::get("/api/v1/pods".to_owned());
+            let late = api.with_deadline(Duration::from_millis(100)).send(&request).await;
             assert!(
                 late.expect_err("late").message().contains("429"),
                 "the retry would be too late"
@@ -432,7 +436,7 @@ mod tests {
             assert_eq!(log.borrow().len(), 1);
             let late = api.with_deadline(Duration::ZERO);
             sleep(Duration::from_millis(2)).await;
-            let late = late.send(&call).await.expect_err("too late");
+            let late = late.send(&request).await.expect_err("too late");
             assert!(
                 !late.is_outcome_unknown() && late.message().contains("took too long"),
                 "{late:?}"
@@ -449,8 +453,8 @@ mod tests {
         let run = async {
             let (api, log) = server(vec![Hang]).await;
             let api = ApiClient { request_timeout: Duration::from_millis(100), ..api };
-            let call = ApiRequest::get("/api/v1/pods".to_owned());
-            let result = timeout(Duration::from_secs(5), api.send(&call))
+            let request = ApiRequest::get("/api/v1/pods".to_owned());
+            let result = timeout(Duration::from_secs(5), api.send(&request))
                 .await
                 .expect("the request finishes");
             assert!(result.expect_err("no response").is_outcome_unknown());
@@ -462,15 +466,15 @@ mod tests {
     #[tokio::test]
     #[cfg_attr(not(feature = "live"), ignore = "slow; needs --features live")]
     async fn throttled_retries_are_limited() {
-        let call = ApiRequest::get("/api/v1/pods".to_owned());
+        let request = ApiRequest::get("/api/v1/pods".to_owned());
         let run = async {
             let (often, long) = (5 * THROTTLED_ATTEMPTS, THROTTLED_TIMEOUT.as_secs() + 1);
             let (api, log) = server((0..often).map(|_| Busy).collect()).await;
-            let error = api.send(&call).await.expect_err("busy");
+            let error = api.send(&request).await.expect_err("busy");
             assert!(error.message().contains("429"), "{error:?}");
             assert_eq!(log.borrow().len(), THROTTLED_ATTEMPTS as usize);
             let (api, log) = server(vec![BusyFor(long), Respond(200, serde_json::json!({}))]).await;
-            let result = timeout(Duration::from_secs(5), api.send(&call))
+            let result = timeout(Duration::from_secs(5), api.send(&request))
                 .await
                 .expect("the request finishes");
             assert!(result.is_err());

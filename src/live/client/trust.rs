@@ -118,7 +118,7 @@ mod tests {
 
     /// Verifies the server certificate `presented` against `trusted` on `day`, and returns the result as text.
     fn verify(trusted: &[&Certificate], presented: &Certificate, name: &str, day: u64) -> String {
-        let listed = trusted.iter().map(|it| it.der().clone()).collect();
+        let listed = trusted.iter().map(|certificate| certificate.der().clone()).collect();
         let trust =
             KubeconfigVerifier::new(listed, &Arc::new(default_provider())).expect("certificates");
         let name = ServerName::try_from(name).expect("a name");

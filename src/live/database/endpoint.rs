@@ -110,7 +110,7 @@ async fn real_kaiwudb_matches_engine() {
             "{observed:#?}"
         );
         assert!(
-            observed.members.values().any(|it| it.state == MemberState::Running),
+            observed.members.values().any(|member| member.state == MemberState::Running),
             "{observed:#?}"
         );
         assert!(observed.default_replicas > 0 && observed.settings.len() > 200, "{observed:#?}");

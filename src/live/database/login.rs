@@ -268,7 +268,7 @@ mod tests {
         let cache = LoginCache::default();
         let data = [("user", "root"), ("password", "N3w-one!"), (PREVIOUS_KEY, "0ld-one!")];
         let data: Value =
-            data.into_iter().map(|(key, it)| (key.to_owned(), json!(encode(it)))).collect();
+            data.into_iter().map(|(key, text)| (key.to_owned(), json!(encode(text)))).collect();
         let read = read_logins(&json!({ "data": data }), EngineKind::Tdengine);
         let cluster_key = ("tsdb".to_owned(), "power".to_owned());
         let logins = LoginCandidates {
@@ -278,7 +278,8 @@ mod tests {
         let order = |logins: &LoginCandidates<'_>| -> Vec<Login> {
             headers(logins).into_iter().map(|(origin, _)| origin).collect()
         };
-        let candidates: Vec<String> = headers(&logins).into_iter().map(|(_, it)| it).collect();
+        let candidates: Vec<String> =
+            headers(&logins).into_iter().map(|(_, header)| header).collect();
         assert_eq!(candidates, ["root:N3w-one!", "root:0ld-one!", "root:taosdata"]);
         logins.remember(Login::VendorDefault);
         assert_eq!(order(&logins), [Login::VendorDefault, Login::Declared, Login::Previous]);

@@ -43,13 +43,13 @@ impl SqlConnection {
     /// Logs in on an open stream. If the credentials are rejected, returns `Ok(Err(rejection))`; the caller then uses the
     /// rejection as the response to every statement.
     pub(super) async fn connect(
-        line: MemberStream,
+        member: MemberStream,
         login: &DatabaseCredentials,
     ) -> Result<Result<Self, Answer>, String> {
         let bytes_left = Arc::new(AtomicUsize::new(RESPONSE_BYTES_MAX));
-        let stream = match line.tls {
-            Some(tls) => tls.handshake(request_tls(line.stream).await?, None).await?,
-            None => line.stream,
+        let stream = match member.tls {
+            Some(tls) => tls.handshake(request_tls(member.stream).await?, None).await?,
+            None => member.stream,
         };
         let (reader, writer) = tokio::io::split(TokioIo::new(stream));
         let stream =
@@ -185,8 +185,9 @@ mod tests {
     use crate::live::database::transport::MemberChannel;
 
     async fn connect(stream: DuplexStream) -> Result<Result<SqlConnection, Answer>, String> {
-        let line = MemberChannel::from_streams([stream]).next_stream().await.expect("a connection");
-        SqlConnection::connect(line, LoginCandidates::new("root", "swordfish").declared()).await
+        let member =
+            MemberChannel::from_streams([stream]).next_stream().await.expect("a connection");
+        SqlConnection::connect(member, LoginCandidates::new("root", "swordfish").declared()).await
     }
 
     fn refused(state: &str, message: &str) -> Answer {

@@ -16,7 +16,8 @@ use crate::observed::DatabaseScope;
 /// its [`SecretKey`] reference, and any other value with [`HIDDEN`].
 pub(super) async fn compare(api: &ApiClient, scope: &DatabaseScope, topology: &mut Topology) {
     for (name, secret) in &scope.secret_settings {
-        let setting = topology.settings.iter_mut().find(|(it, _)| it.eq_ignore_ascii_case(name));
+        let setting =
+            topology.settings.iter_mut().find(|(setting, _)| setting.eq_ignore_ascii_case(name));
         let Some((_, observed)) = setting else { continue };
         let value = value(api, scope, secret).await;
         let is_set = value.is_ok_and(|value| driver(scope.engine).has_value(observed, &value));

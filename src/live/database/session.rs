@@ -132,7 +132,7 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
         let request = (self.engine.request(statement), statement.mode);
         // The response to a password change may quote part of the password. A list of settings can hold a Secret's
         // value under any name.
-        let lists_settings = ["VARIABLES", "_settings"].iter().any(|it| log_text.contains(it));
+        let lists_settings = ["VARIABLES", "_settings"].iter().any(|word| log_text.contains(word));
         let log_response = log_text == statement.text && !lists_settings;
         let answer = self.connections.exchange(request, self.login, (log_text, log_response)).await;
         answer.map_err(|why| format!("`{log_text}`: {why}"))

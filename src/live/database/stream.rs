@@ -54,7 +54,8 @@ impl MemberTls {
         protocol: Option<&str>,
     ) -> Result<Box<dyn ByteStream>, String> {
         let mut config = ClientConfig::clone(&self.0);
-        config.alpn_protocols = protocol.into_iter().map(|it| it.as_bytes().to_vec()).collect();
+        config.alpn_protocols =
+            protocol.into_iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
         let host = ServerName::try_from(HOST).map_err(|error| error.to_string())?;
         let connected = TlsConnector::from(Arc::new(config)).connect(host, TokioIo::new(stream));
         let tls_stream = connected.await.map_err(|error| with_causes(&error))?;

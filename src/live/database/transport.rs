@@ -79,7 +79,8 @@ fn routes_to<'a>(scope: &DatabaseScope, pods: impl Iterator<Item = &'a Value>) -
     let transport = |pod: &Value| {
         let name = pod["metadata"]["name"].as_str()?.to_owned();
         let uid = pod["metadata"]["uid"].as_str().unwrap_or(&name).to_owned();
-        let container = PodView(pod).main_container().and_then(|it| it.name()).map(str::to_owned);
+        let container =
+            PodView(pod).main_container().and_then(|container| container.name()).map(str::to_owned);
         Some(Transport::Pod { name, uid, served: ServedCertificate::of(pod), container })
     };
     let pods = pods.filter(|pod| is_up(pod) && scope.has_query_port(pod));

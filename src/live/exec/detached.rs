@@ -59,8 +59,8 @@ impl DetachedCommand<'_> {
         let (head, output) = response.stdout.split_once('\n').unwrap_or_default();
         let mut words = head.split_whitespace();
         let (code, size) = (
-            words.next().and_then(|it| it.parse().ok()),
-            words.next().and_then(|it| it.parse::<u64>().ok()),
+            words.next().and_then(|code| code.parse().ok()),
+            words.next().and_then(|size| size.parse::<u64>().ok()),
         );
         let (exit_code, size) = code.zip(size).ok_or("the command's exit code is unknown")?;
         if size > OUTPUT_BYTES_MAX {

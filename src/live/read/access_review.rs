@@ -32,12 +32,14 @@ pub(crate) async fn missing_permissions(
         .buffered(MAX_CONCURRENT)
         .filter_map(async |(permission, is_permitted)| (!is_permitted).then(|| permission.clone()));
     let mut missing: Vec<Permission> = missing.collect().await;
-    let is_pod_connect = |it: &Permission| it.verb == "create" && it.resource.starts_with("pods/");
+    let is_pod_connect = |permission: &Permission| {
+        permission.verb == "create" && permission.resource.starts_with("pods/")
+    };
     // If the server's version is unknown, `create` may not be required.
     if missing.iter().any(is_pod_connect)
-        && minor_version(api).await.is_none_or(|it| it < CREATE_REQUIRED_SINCE)
+        && minor_version(api).await.is_none_or(|minor| minor < CREATE_REQUIRED_SINCE)
     {
-        missing.retain(|it| !is_pod_connect(it));
+        missing.retain(|permission| !is_pod_connect(permission));
     }
     missing
 }
@@ -78,13 +80,14 @@ async fn send_review(
         "kind": "SelfSubjectAccessReview",
         "spec": { "resourceAttributes": attributes },
     });
-    let call = ApiRequest::with_body(Method::POST, PATH.to_owned(), BodyKind::Plain, review);
-    AccessReviewView(&api.send(&call).await.ok()?).allowed()
+    let request = ApiRequest::with_body(Method::POST, PATH.to_owned(), BodyKind::Plain, review);
+    AccessReviewView(&api.send(&request).await.ok()?).allowed()
 }
 
 async fn minor_version(api: &ApiClient) -> Option<u32> {
     let version: serde_json::Value = api.read("/version").await.ok()?;
-    let digits = version["minor"].as_str()?.trim_end_matches(|it: char| !it.is_ascii_digit());
+    let digits =
+        version["minor"].as_str()?.trim_end_matches(|character: char| !character.is_ascii_digit());
     digits.parse().ok()
 }
 

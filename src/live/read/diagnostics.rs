@@ -60,7 +60,9 @@ impl DiagnosticsCache {
                 Ok(found.into_iter().next().map(|(_, live)| live))
             };
             match self.nodes.read(&key.name, may_lag, read).await {
-                Ok(live) => drop(found.insert(key, live)),
+                Ok(live) => {
+                    found.insert(key, live);
+                }
                 Err(ApiError::Status(failure)) if failure.code == 403 => {
                     api.nodes_forbidden.store(true, Ordering::Relaxed);
                 }

@@ -73,9 +73,8 @@ impl Informer {
     /// Waits until the initial list has arrived or failed.
     pub(crate) async fn wait_for_initial_list(&self) {
         let mut health = self.cache.health.subscribe();
-        drop(
-            timeout(INITIAL_LIST_TIMEOUT, health.wait_for(|it| *it != WatchHealth::Starting)).await,
-        );
+        let started = health.wait_for(|health| *health != WatchHealth::Starting);
+        let _ = timeout(INITIAL_LIST_TIMEOUT, started).await;
     }
 
     pub(crate) fn is_watching(&self) -> bool {
@@ -173,8 +172,12 @@ impl InformerCache {
         let version = live.metadata().resource_version()?.to_owned();
         let mut contents = self.contents();
         match event.r#type.as_str() {
-            "ADDED" | "MODIFIED" => drop(contents.objects.insert(key.clone(), live)),
-            "DELETED" => drop(contents.objects.remove(&key)),
+            "ADDED" | "MODIFIED" => {
+                contents.objects.insert(key.clone(), live);
+            }
+            "DELETED" => {
+                contents.objects.remove(&key);
+            }
             "BOOKMARK" => {}
             _ => return None,
         }
@@ -215,8 +218,9 @@ mod tests {
     #[tokio::test]
     async fn events_wake_matching_waiters() {
         let cache = cache();
-        let counts = ["a-", "b-0", "c-"]
-            .map(|it| cache.contents().changes.entry(it.to_owned()).or_default().subscribe());
+        let counts = ["a-", "b-0", "c-"].map(|prefix| {
+            cache.contents().changes.entry(prefix.to_owned()).or_default().subscribe()
+        });
         let events = [
             event("ADDED", "a-0", "2"),
             event("MODIFIED", "b-0", "3"),

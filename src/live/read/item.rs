@@ -108,7 +108,9 @@ impl<'de> Visitor<'de> for MapLevel {
                 (Self::Metadata, "managedFields") => {
                     managed = fields.next_value::<Option<_>>()?.unwrap_or_default();
                 }
-                _ => drop(map.insert(name, fields.next_value()?)),
+                _ => {
+                    map.insert(name, fields.next_value()?);
+                }
             }
         }
         Ok(ListItem { value: map.into(), managed })
@@ -133,7 +135,7 @@ mod tests {
         let (one, mut cache) = (item("one", "f:x"), ManagersCache::default());
         assert_eq!(one.value, json!({ "metadata": { "name": "one" }, "spec": {} }));
         let all = [one, item("two", "f:x"), item("three", "f:y")]
-            .map(|it| cache.get_or_compute(it.managed));
+            .map(|item| cache.get_or_compute(item.managed));
         assert!(Arc::ptr_eq(&all[0], &all[1]));
         assert_eq!(
             (&all[0]["a"], &all[2]["a"]),

@@ -62,7 +62,8 @@ pub(crate) fn for_scope<'a>(
         namespace,
         selector: selector(labels),
     };
-    let lists = scope.lists.iter().map(|it| labelled(it.kind, it.namespace.as_deref(), &it.labels));
+    let lists =
+        scope.lists.iter().map(|list| labelled(list.kind, list.namespace.as_deref(), &list.labels));
     let mut reads: Vec<ReadRequest<'a>> = lists.collect();
     wanted.retain(|collection, _| !reads.iter().any(|read| read.is_unfiltered_list(*collection)));
     for ((kind, namespace), individual) in wanted {

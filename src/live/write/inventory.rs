@@ -45,7 +45,7 @@ pub(crate) async fn save(api: &ApiClient, inventory: &Inventory) -> Result<(), W
 /// later write or restore a destroyed stack's state. Only the write that creates the ConfigMap has no precondition.
 async fn write(api: &ApiClient, key: &ObjectKey, inventory: &Inventory) -> Result<(), ApiError> {
     let manifest = inventory.to_config_map();
-    let call = match api.find(key).await? {
+    let request = match api.find(key).await? {
         Some(found) => {
             let found = take_back_fields(api, (key, &manifest), found).await?;
             let uid = found["metadata"]["uid"].as_str();
@@ -54,7 +54,7 @@ async fn write(api: &ApiClient, key: &ObjectKey, inventory: &Inventory) -> Resul
         }
         None => apply(key, &manifest, None, true, WriteMode::Real),
     };
-    api.send(&call).await.map(drop)
+    api.send(&request).await.map(drop)
 }
 
 /// Deletes the state ConfigMap, if it exists.

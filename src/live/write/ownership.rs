@@ -48,8 +48,8 @@ pub(crate) async fn migrate_ownership(
             { "op": "replace", "path": RESOURCE_VERSION_PATH, "value": live["metadata"]["resourceVersion"] },
         ]);
         let path = format!("{}?fieldManager={FIELD_MANAGER}", item_path(object));
-        let call = ApiRequest::with_body(Method::PATCH, path, BodyKind::JsonPatch, patch);
-        match api.send(&call).await {
+        let request = ApiRequest::with_body(Method::PATCH, path, BodyKind::JsonPatch, patch);
+        match api.send(&request).await {
             Ok(patched) => return Ok(patched),
             Err(ApiError::Status(failure)) if failure.code == 409 => {
                 last_error = Some(ApiError::Status(failure));

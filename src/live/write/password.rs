@@ -38,7 +38,7 @@ fn draw() -> Option<String> {
         let mut password: String = characters.take(LENGTH - 1).collect();
         let kinds = [char::is_ascii_lowercase, char::is_ascii_uppercase, char::is_ascii_digit];
         if password.len() == LENGTH - 1
-            && kinds.iter().all(|is_kind| password.chars().any(|it| is_kind(&it)))
+            && kinds.iter().all(|is_kind| password.chars().any(|character| is_kind(&character)))
         {
             password.insert(LENGTH / 2, SYMBOL);
             return Some(password);
@@ -61,8 +61,15 @@ mod tests {
         let passwords: BTreeSet<String> = (0..500).filter_map(|_| draw()).collect();
         assert_eq!(passwords.len(), 500);
         for password in &passwords {
-            assert!(password.len() == LENGTH && password.contains(|it: char| it.is_ascii_digit()));
-            assert!(EngineKind::ALL.iter().all(|it| driver(*it).check_password(password).is_ok()));
+            assert!(
+                password.len() == LENGTH
+                    && password.contains(|character: char| character.is_ascii_digit())
+            );
+            assert!(
+                EngineKind::ALL
+                    .iter()
+                    .all(|engine| driver(*engine).check_password(password).is_ok())
+            );
         }
     }
 }

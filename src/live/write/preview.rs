@@ -19,10 +19,10 @@ const NO_DRY_RUN: &str = "does not support dry run";
 /// Performs a dry run. New objects are sent as POSTs, which need only the `create` permission.
 pub(crate) async fn preview(
     api: &ApiClient,
-    draft: &DryRunRequest,
+    request: &DryRunRequest,
 ) -> Result<DryRunResult, ReadError> {
-    let (mut result, mut warnings) = dry_run(api, draft, draft.force).await;
-    if let Some(preview) = unchecked_if_forbidden(api, draft, &result) {
+    let (mut result, mut warnings) = dry_run(api, request, request.force).await;
+    if let Some(preview) = unchecked_if_forbidden(api, request, &result) {
         return Ok(DryRunResult { preview, warnings });
     }
     let field_conflicts = match &result {
@@ -31,25 +31,25 @@ pub(crate) async fn preview(
     };
     match field_conflicts {
         // The only conflicts are with tsinfra's own `Update` entry, so forcing affects no other manager.
-        Some(others) if others.is_empty() => (result, warnings) = dry_run(api, draft, true).await,
+        Some(others) if others.is_empty() => (result, warnings) = dry_run(api, request, true).await,
         Some(others) => return Ok(DryRunResult { preview: Preview::Conflict(others), warnings }),
         None => {}
     }
-    Ok(DryRunResult { preview: to_preview(draft, result)?, warnings })
+    Ok(DryRunResult { preview: to_preview(request, result)?, warnings })
 }
 
 /// Returns `Preview::Unchecked` if RBAC denied a dry run, so that read-only users can plan, and records the missing permission to
 /// report with the finished plan. Returns `None` for pods, which users never need to create.
 fn unchecked_if_forbidden(
     api: &ApiClient,
-    draft: &DryRunRequest,
+    request: &DryRunRequest,
     result: &Result<Value, ApiError>,
 ) -> Option<Preview> {
     let Err(error) = result else { return None };
-    if draft.object.kind == Kind::Pod {
+    if request.object.kind == Kind::Pod {
         return None;
     }
-    let (verb, object) = (if draft.uid.is_some() { "patch" } else { "create" }, &draft.object);
+    let (verb, object) = (if request.uid.is_some() { "patch" } else { "create" }, &request.object);
     error.is_permission_denied().then(|| {
         if let Ok(mut denied) = api.denied.lock() {
             denied.insert(Permission::for_kind(verb, object.kind, object.namespace.as_deref()));
@@ -60,24 +60,24 @@ fn unchecked_if_forbidden(
 
 async fn dry_run(
     api: &ApiClient,
-    draft: &DryRunRequest,
+    request: &DryRunRequest,
     force: bool,
 ) -> (Result<Value, ApiError>, Vec<String>) {
-    let DryRunRequest { object, manifest, uid, .. } = draft;
-    let call = match uid {
+    let DryRunRequest { object, manifest, uid, .. } = request;
+    let write = match uid {
         Some(uid) => apply(object, manifest, Some(uid), force, WriteMode::DryRun),
         None => create(object, manifest, WriteMode::DryRun),
     };
-    api.send_with_warnings(&call).await
+    api.send_with_warnings(&write).await
 }
 
 fn to_preview(
-    draft: &DryRunRequest,
+    request: &DryRunRequest,
     result: Result<Value, ApiError>,
 ) -> Result<Preview, ReadError> {
-    let object = &draft.object;
+    let object = &request.object;
     let operation = || format!("dry run of {object}");
-    let verb = if draft.uid.is_some() { "patch" } else { "create" };
+    let verb = if request.uid.is_some() { "patch" } else { "create" };
     let attributes = request_attributes(verb, object.kind, object.namespace.as_deref());
     let error = match result {
         Ok(mut stored) => {
@@ -92,18 +92,18 @@ fn to_preview(
         Err(error) => error,
     };
     match &error {
-        _ if error.is_namespace_missing() && draft.uid.is_none() => {
+        _ if error.is_namespace_missing() && request.uid.is_none() => {
             let namespace = object.namespace.as_deref().unwrap_or_default();
             Ok(Preview::Unchecked(format!("namespace `{namespace}` does not exist yet")))
         }
-        _ if error.is_not_found() && draft.uid.is_none() && object.kind.info().is_optional => {
+        _ if error.is_not_found() && request.uid.is_none() && object.kind.info().is_optional => {
             let (kind, version) = (object.kind, object.kind.api_version());
             Ok(Preview::Rejected(format!("the API server {NOT_SERVED} {kind} ({version})")))
         }
         // Unless the user is an administrator, the API server reads the role to check that the user may grant it.
         _ if error.is_not_found()
-            && draft.uid.is_none()
-            && draft.manifest["roleRef"].is_object() =>
+            && request.uid.is_none()
+            && request.manifest["roleRef"].is_object() =>
         {
             Ok(Preview::Unchecked(format!("the role of the {} does not exist yet", object.kind)))
         }
@@ -144,7 +144,7 @@ mod tests {
     use crate::k8s::object::{Kind, ObjectKey};
     use crate::live::client::errors::parse_status;
 
-    fn draft(uid: Option<&str>) -> DryRunRequest {
+    fn request(uid: Option<&str>) -> DryRunRequest {
         let object = ObjectKey::namespaced(Kind::ConfigMap, "tsdb", "x");
         DryRunRequest { object, manifest: json!({}), uid: uid.map(str::to_owned), force: false }
     }
@@ -157,34 +157,34 @@ mod tests {
     fn maps_responses_to_previews() {
         let stored = json!({ "metadata": { "name": "x", "managedFields": [] } });
         assert_eq!(
-            to_preview(&draft(None), Ok(stored)),
+            to_preview(&request(None), Ok(stored)),
             Ok(Preview::Stored(json!({ "metadata": { "name": "x" } })))
         );
         let missing = json!({ "details": { "name": "tsdb", "kind": "namespaces" } });
         assert_eq!(
-            to_preview(&draft(None), Err(ApiError::Status(parse_status(404, &missing)))),
+            to_preview(&request(None), Err(ApiError::Status(parse_status(404, &missing)))),
             Ok(Preview::Unchecked("namespace `tsdb` does not exist yet".into()))
         );
-        let refused = to_preview(&draft(Some("u")), failed(422, "spec: Forbidden: immutable"));
+        let refused = to_preview(&request(Some("u")), failed(422, "spec: Forbidden: immutable"));
         assert_eq!(refused, Ok(Preview::Rejected("spec: Forbidden: immutable".into())));
         let typo =
             "failed to create typed patch object (a/b): .spec.x: field not declared in schema";
         assert_eq!(
-            to_preview(&draft(Some("u")), failed(500, typo)),
+            to_preview(&request(Some("u")), failed(500, typo)),
             Ok(Preview::Rejected(typo.into()))
         );
-        assert!(to_preview(&draft(Some("u")), failed(500, "etcd is gone")).is_err());
+        assert!(to_preview(&request(Some("u")), failed(500, "etcd is gone")).is_err());
         let replaced = "ConfigMap/tsdb/x was replaced or deleted during planning; plan again";
         let moved = |message: &str| Ok(Preview::Stale(message.to_owned()));
-        assert_eq!(to_preview(&draft(Some("u")), failed(409, "uid mismatch")), moved(replaced));
+        assert_eq!(to_preview(&request(Some("u")), failed(409, "uid mismatch")), moved(replaced));
         let already_exists = "configmaps \"x\" already exists";
         let exists = json!({ "message": already_exists, "reason": "AlreadyExists" });
         let exists = Err(ApiError::Status(parse_status(409, &exists)));
-        assert_eq!(to_preview(&draft(None), exists), moved(already_exists));
-        assert!(to_preview(&draft(None), failed(401, "Unauthorized")).is_err());
+        assert_eq!(to_preview(&request(None), exists), moved(already_exists));
+        assert!(to_preview(&request(None), failed(401, "Unauthorized")).is_err());
         let webhook = "admission webhook \"a.example\" does not support dry run";
         assert_eq!(
-            to_preview(&draft(None), failed(400, webhook)),
+            to_preview(&request(None), failed(400, webhook)),
             Ok(Preview::Unchecked(webhook.into()))
         );
     }
@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn forbidden_pod_is_unchecked() {
         let object = ObjectKey::namespaced(Kind::Pod, "tsdb", "x-0");
-        let pod = DryRunRequest { object, ..draft(None) };
+        let pod = DryRunRequest { object, ..request(None) };
         let forbidden = "pods is forbidden: User \"u\" cannot create resource \"pods\" in API group \"\" in the namespace \"tsdb\"";
         let unchecked = to_preview(&pod, failed(403, forbidden));
         let grant = "ask an administrator for a Role in namespace `tsdb` that allows `create` on `pods` \
@@ -206,12 +206,12 @@ mod tests {
     #[test]
     fn server_error_leaves_pod_unchecked() {
         let object = ObjectKey::namespaced(Kind::Pod, "tsdb", "x-0");
-        let pod = DryRunRequest { object, ..draft(None) };
+        let pod = DryRunRequest { object, ..request(None) };
         let webhook = "Internal error occurred: failed calling webhook \"validate.kyverno.svc\"";
         for code in [500, 502, 503, 504] {
             let unchecked = Ok(Preview::Unchecked(webhook.into()));
             assert_eq!(to_preview(&pod, failed(code, webhook)), unchecked);
-            assert!(to_preview(&draft(None), failed(code, webhook)).is_err());
+            assert!(to_preview(&request(None), failed(code, webhook)).is_err());
         }
     }
 }

@@ -312,12 +312,12 @@ mod tests {
     #[test]
     fn updates_and_deletions_carry_the_uid() {
         let object = ObjectKey::namespaced(Kind::Service, "tsdb", "history");
-        let call = apply(&object, &json!({ "spec": {} }), Some("u-1"), false, WriteMode::DryRun);
+        let request = apply(&object, &json!({ "spec": {} }), Some("u-1"), false, WriteMode::DryRun);
         assert_eq!(
-            call.path,
+            request.path,
             "/api/v1/namespaces/tsdb/services/history?fieldManager=tsinfra&force=false&dryRun=All"
         );
-        let (_, body) = call.body.expect("a body");
+        let (_, body) = request.body.expect("a body");
         assert_eq!(
             body["metadata"],
             json!({ "name": "history", "namespace": "tsdb", "uid": "u-1" })

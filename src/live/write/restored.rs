@@ -22,12 +22,12 @@ pub(crate) async fn take_back_fields(
     let managers = ManagedFields::from_value(&live["metadata"]["managedFields"]).managers();
     let Some(restorers) = restored::restorers(&live, &managers) else { return Ok(live) };
     let current = restored::current_manifest(manifest, &live, &managers);
-    let call = apply(object, &current, live["metadata"]["uid"].as_str(), true, WriteMode::Real);
+    let request = apply(object, &current, live["metadata"]["uid"].as_str(), true, WriteMode::Real);
     let shared: Value =
-        api.send(&call.with_resource_version(&live["metadata"]["resourceVersion"])).await?;
+        api.send(&request.with_resource_version(&live["metadata"]["resourceVersion"])).await?;
     let entries = shared["metadata"]["managedFields"].as_array().into_iter().flatten().enumerate();
     let removals = entries.filter_map(|(index, entry)| {
-        let manager = entry["manager"].as_str().filter(|it| restorers.contains(it))?;
+        let manager = entry["manager"].as_str().filter(|manager| restorers.contains(manager))?;
         let path = format!("{MANAGED_FIELDS_PATH}/{index}");
         Some([
             json!({ "op": "remove", "path": path }),

@@ -25,7 +25,7 @@ pub(crate) async fn swap(
     manifest: &Value,
     version: Option<&ObjectVersion>,
 ) -> Result<ObjectVersion, WriteError> {
-    let call = match version {
+    let request = match version {
         None => create(object, manifest, WriteMode::Real),
         Some(version) => replace(object, manifest, version),
     };
@@ -34,7 +34,7 @@ pub(crate) async fn swap(
         request_attributes("get,create,update", object.kind, object.namespace.as_deref());
     let mut unconfirmed: Option<ApiError> = None;
     for attempt in 0..MAX_ATTEMPTS {
-        let error = match api.send(&call).await {
+        let error = match api.send(&request).await {
             Ok(written) => return Ok(ObjectVersion::from_object(&written)),
             Err(error) if error.is_namespace_missing() => {
                 return Err(WriteError::Denied(format!(

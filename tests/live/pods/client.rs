@@ -88,13 +88,11 @@ impl Client {
             found.extend(times.iter().filter_map(Value::as_u64));
         }
         for [database] in
-            columns_of(&self.table(SqlDialect::ResultTable, "SHOW DATABASES")?, ["Database"])
+            columns_of(&self.table(SqlDialect::TableModel, "SHOW DATABASES")?, ["Database"])
         {
             if let Some(database) = database.as_str().filter(|name| name.starts_with("plant")) {
-                let rows = self.table(
-                    SqlDialect::ResultTable,
-                    &format!("SELECT n FROM {database}.readings"),
-                )?;
+                let rows = self
+                    .table(SqlDialect::TableModel, &format!("SELECT n FROM {database}.readings"))?;
                 found.extend(rows.rows.iter().filter_map(|row| row[0].as_u64()));
             }
         }
@@ -104,7 +102,7 @@ impl Client {
     /// The rows in the files of every replica that the database lists, after a flush.
     pub(crate) fn replicas(&self) -> Result<Replicas, String> {
         self.flush()?;
-        let listed = [SqlDialect::Standard, SqlDialect::ResultTable]
+        let listed = [SqlDialect::Standard, SqlDialect::TableModel]
             .map(|dialect| self.table(dialect, "SHOW DATA REGIONS"));
         let listed = listed.into_iter().collect::<Result<Vec<_>, _>>()?;
         let mut files = BTreeMap::new();
@@ -211,7 +209,7 @@ impl Client {
     }
 
     fn table(&self, dialect: SqlDialect, query: &str) -> Result<ResultTable, String> {
-        let response = self.sql(dialect == SqlDialect::ResultTable, query)?.to_string();
+        let response = self.sql(dialect == SqlDialect::TableModel, query)?.to_string();
         match rest::parse(dialect, 200, response.as_bytes()) {
             Ok(Answer::ResultTable(table)) => Ok(table),
             _ => Err(response),

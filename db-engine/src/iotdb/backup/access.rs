@@ -20,8 +20,8 @@ pub(super) fn add_definitions(answers: &Answers, all: &mut Definitions) -> Query
         .map(|names| names.iter().map(|name| tree_identifier(name)).collect::<Vec<_>>());
     let grantees = roles
         .iter()
-        .map(|it| format!("ROLE {it}"))
-        .chain(users.iter().map(|it| format!("USER {it}")));
+        .map(|role| format!("ROLE {role}"))
+        .chain(users.iter().map(|user| format!("USER {user}")));
     let grantees: Vec<String> = grantees.collect();
     let roles_of = |user: &String| Statement::read(format!("LIST ROLE OF USER {user}"));
     answers.require(
@@ -120,7 +120,7 @@ fn add_table_privileges(
             };
             let text = grant.statement(&object, grantee);
             all.global.push(Definition {
-                dialect: SqlDialect::ResultTable,
+                dialect: SqlDialect::TableModel,
                 ..Definition::new(text.clone(), BeforeRows, text)
             });
         }

@@ -34,7 +34,7 @@ fn select(
     clause: &str,
 ) -> Statement {
     let list: Vec<String> =
-        expressions.enumerate().map(|(at, it)| format!("{it} AS c{at}")).collect();
+        expressions.enumerate().map(|(at, expression)| format!("{expression} AS c{at}")).collect();
     let text = format!("SELECT {} FROM {}{clause}", list.join(", "), sql::source(database, table));
     sql::in_dialect(database, Statement::read(text))
 }
@@ -49,8 +49,9 @@ pub(super) fn time_bounds(
     answers: &Answers,
 ) -> QueryResult<Option<TimeRange>> {
     let query = |Batch { table, columns }| {
-        let bounds =
-            |it: &ColumnShape| ["min_time", "max_time"].map(|name| format!("{name}({})", it.name));
+        let bounds = |column: &ColumnShape| {
+            ["min_time", "max_time"].map(|name| format!("{name}({})", column.name))
+        };
         if is_tree_model(&database.name) {
             return select(database, table, columns.iter().flat_map(bounds), "");
         }

@@ -13,12 +13,12 @@ use crate::statement::Statement;
 
 /// Returns the names of the tables in the notation of `tables.sh`.
 pub(super) fn encode_tables(database: &DatabaseDefinition) -> Vec<String> {
-    let encode = |table: &TableShape| table.name.bytes().map(|it| format!(",{it}")).collect();
+    let encode = |table: &TableShape| table.name.bytes().map(|byte| format!(",{byte}")).collect();
     database.tables.iter().map(encode).collect()
 }
 
 fn decode_table(line: &str) -> Option<String> {
-    let bytes = line.strip_prefix(',')?.split(',').map(|it| it.parse().ok());
+    let bytes = line.strip_prefix(',')?.split(',').map(|byte| byte.parse().ok());
     String::from_utf8(bytes.collect::<Option<_>>()?).ok()
 }
 
@@ -28,7 +28,11 @@ pub(super) fn create_placeholders(database: &DatabaseDefinition, output: &str) -
         let (database, table) = (identifier(&database.name), identifier(&table));
         Statement::change(format!("CREATE TABLE IF NOT EXISTS {database}.{table}()"))
     };
-    output.lines().filter_map(decode_table).map(|it| create(it).with_table_dialect()).collect()
+    output
+        .lines()
+        .filter_map(decode_table)
+        .map(|table| create(table).with_table_dialect())
+        .collect()
 }
 
 /// Creates the devices of the files that have a dropped column, if the script has found such files.
@@ -62,22 +66,22 @@ pub(super) fn drop_again(
     let wanted: BTreeMap<&str, BTreeSet<&str>> = wanted
         .tables
         .iter()
-        .map(|table| (&*table.name, table.columns.iter().map(|it| &*it.name).collect()))
+        .map(|table| (&*table.name, table.columns.iter().map(|column| &*column.name).collect()))
         .collect();
     let drop = |table: &TableShape| -> Vec<String> {
         let source = sql::source(found, table);
         let Some(columns) = wanted.get(&*table.name) else {
             return vec![format!("DROP TABLE {source}")];
         };
-        let extras = table.columns.iter().filter(|it| !columns.contains(&*it.name));
+        let extras = table.columns.iter().filter(|column| !columns.contains(&*column.name));
         extras
-            .map(|it| format!("ALTER TABLE {source} DROP COLUMN {}", identifier(&it.name)))
+            .map(|column| format!("ALTER TABLE {source} DROP COLUMN {}", identifier(&column.name)))
             .collect()
     };
     found
         .tables
         .iter()
         .flat_map(drop)
-        .map(|it| Statement::change(it).with_table_dialect())
+        .map(|text| Statement::change(text).with_table_dialect())
         .collect()
 }

@@ -23,9 +23,9 @@ pub(super) fn tree_identifier(name: &str) -> String {
 /// Splits a path at its last dot outside of backquotes.
 pub(super) fn split_path(path: &str) -> (&str, &str) {
     let mut is_quoted = false;
-    let dot = path.char_indices().rev().find(|(_, it)| {
-        is_quoted ^= *it == '`';
-        *it == '.' && !is_quoted
+    let dot = path.char_indices().rev().find(|(_, character)| {
+        is_quoted ^= *character == '`';
+        *character == '.' && !is_quoted
     });
     dot.map_or(("", path), |(at, _)| (&path[..at], &path[at + 1..]))
 }
@@ -76,5 +76,5 @@ pub(in crate::iotdb) fn ttl_millis(value: &Value) -> Option<u64> {
     value
         .as_u64()
         .or_else(|| value.as_str()?.parse().ok())
-        .filter(|it| *it < i64::MAX.unsigned_abs())
+        .filter(|millis| *millis < i64::MAX.unsigned_abs())
 }

@@ -19,7 +19,7 @@ fn query(text: String) -> Statement {
 /// A statement that has the database's name between `before` and `after`.
 fn define(key: String, stage: RestoreStage, before: &str, after: String) -> Definition {
     let definition = Definition::new(key, stage, before).then(DefinitionPart::Database, after);
-    Definition { dialect: SqlDialect::ResultTable, ..definition }
+    Definition { dialect: SqlDialect::TableModel, ..definition }
 }
 
 pub(super) fn add_definitions(
@@ -52,7 +52,8 @@ pub(super) fn add_definitions(
             listed.values(["TableName", "TTL(ms)"])?.into_iter().zip(&listed.table.rows)
         {
             let table = table.as_str().ok_or_else(|| listed.invalid("TableName"))?;
-            if kinds.and_then(|at| row.get(at)?.as_str()).is_some_and(|it| it.contains("VIEW")) {
+            if kinds.and_then(|at| row.get(at)?.as_str()).is_some_and(|kind| kind.contains("VIEW"))
+            {
                 all.omitted.push(format!("the view {name}.{table}"));
             } else {
                 tables.insert((table, sql::ttl_millis(ttl)));
@@ -63,7 +64,7 @@ pub(super) fn add_definitions(
         for (table, ttl) in tables {
             devices.extend(add_table(answers, &mut database, table, ttl)?);
         }
-        answers.require(devices.iter().map(|it| it.query.clone()))?;
+        answers.require(devices.iter().map(|list| list.query.clone()))?;
         for list in devices {
             database.definitions.extend(list.attribute_updates(answers)?);
         }
@@ -135,7 +136,7 @@ fn add_table(
         columns: fields.collect(),
     };
     let [tags, attributes] = ["TAG", "ATTRIBUTE"]
-        .map(|it| of(it).map(|[name, ..]| identifier(name)).collect::<Vec<_>>());
+        .map(|category| of(category).map(|[name, ..]| identifier(name)).collect::<Vec<_>>());
     // `SHOW DEVICES` would also list devices without rows, which a restore does not create.
     let list = [tags.as_slice(), &attributes].concat().join(", ");
     let query = query(format!(

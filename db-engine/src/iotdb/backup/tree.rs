@@ -55,10 +55,13 @@ pub(super) fn definitions(answers: &Answers, ticks_per_second: i64) -> QueryResu
             ..Default::default()
         });
     }
-    answers.require(devices.iter().flat_map(|(name, it)| series_queries(answers, name, it)))?;
+    answers.require(
+        devices.iter().flat_map(|(name, devices)| series_queries(answers, name, devices)),
+    )?;
     for name in answers.table(&templates)?.texts(["TemplateName"])?.into_iter().flatten() {
-        let user = devices.values().flat_map(BTreeMap::values).find(|it| it.template == name);
-        add_template(answers, &name, user.map(|it| it.is_aligned), &mut all)?;
+        let user =
+            devices.values().flat_map(BTreeMap::values).find(|device| device.template == name);
+        add_template(answers, &name, user.map(|device| device.is_aligned), &mut all)?;
     }
     for (database, devices) in all.databases.iter_mut().zip(devices.values()) {
         add_series(answers, database, devices, &mut all.omitted)?;
@@ -103,11 +106,14 @@ fn series_queries(
     devices: &BTreeMap<String, Device>,
 ) -> Vec<Statement> {
     let count = answers.table(&overview_queries(name)[0]).ok();
-    let count = count.and_then(|it| it.table.rows.first()?.first()?.as_u64());
+    let count = count.and_then(|answer| answer.table.rows.first()?.first()?.as_u64());
     if count.is_some_and(|count| count <= SERIES_PER_RESPONSE) {
         vec![Statement::read(format!("SHOW TIMESERIES {name}.**"))]
     } else {
-        devices.keys().map(|it| Statement::read(format!("SHOW TIMESERIES {it}.*"))).collect()
+        devices
+            .keys()
+            .map(|device| Statement::read(format!("SHOW TIMESERIES {device}.*")))
+            .collect()
     }
 }
 
@@ -120,12 +126,12 @@ fn add_template(
 ) -> QueryResult<()> {
     let quoted = if name.starts_with('`') { name.to_owned() } else { sql::tree_identifier(name) };
     let [nodes, paths] = ["NODES IN", "PATHS SET"]
-        .map(|it| Statement::read(format!("SHOW {it} DEVICE TEMPLATE {quoted}")));
+        .map(|subject| Statement::read(format!("SHOW {subject} DEVICE TEMPLATE {quoted}")));
     answers.require([nodes.clone(), paths.clone()])?;
     let nodes =
         answers.table(&nodes)?.texts(["ChildNodes", "DataType", "Encoding", "Compression"])?;
     let nodes: Vec<String> =
-        nodes.iter().map(|it| measurement(it.each_ref().map(String::as_str))).collect();
+        nodes.iter().map(|node| measurement(node.each_ref().map(String::as_str))).collect();
     let aligned = if is_aligned == Some(true) { " ALIGNED" } else { "" };
     let nodes =
         if nodes.is_empty() { String::new() } else { format!("{aligned} ({})", nodes.join(", ")) };
@@ -135,7 +141,9 @@ fn add_template(
         is_aligned.is_none().then(|| format!("the alignment of the unused template {name}")),
     );
     for [path] in answers.table(&paths)?.texts(["Paths"])? {
-        if let Some(database) = all.databases.iter_mut().find(|it| is_below(&path, &it.name)) {
+        if let Some(database) =
+            all.databases.iter_mut().find(|database| is_below(&path, &database.name))
+        {
             let set = format!("SET DEVICE TEMPLATE {quoted} TO {path}");
             database.definitions.push(Definition::new(
                 format!("template {name} on {path}"),
@@ -194,8 +202,9 @@ fn add_series(
             define(format!("series {path} {data_type}"), create);
         }
         let mut upsert = if alias.is_empty() { String::new() } else { format!(" ALIAS={alias}") };
-        for (clause, text) in
-            [("TAGS", tags), ("ATTRIBUTES", attributes)].iter().filter(|it| !it.1.is_empty())
+        for (clause, text) in [("TAGS", tags), ("ATTRIBUTES", attributes)]
+            .iter()
+            .filter(|labels| !labels.1.is_empty())
         {
             match pairs(text) {
                 Some(pairs) => upsert.push_str(&format!(" {clause}({pairs})")),
@@ -227,7 +236,8 @@ fn add_series(
 /// Converts `{"k":"v"}` to `'k'='v'`. IoTDB does not escape the keys and values, so this returns `None` if they are ambiguous.
 fn pairs(text: &str) -> Option<String> {
     let pair = |pair: &str| {
-        let (key, value) = pair.split_once("\":\"").filter(|(_, it)| !it.contains("\":\""))?;
+        let (key, value) =
+            pair.split_once("\":\"").filter(|(_, value)| !value.contains("\":\""))?;
         Some(format!("{}={}", sql::literal(key), sql::literal(value)))
     };
     let pairs = text.strip_prefix("{\"")?.strip_suffix("\"}")?.split("\",\"").map(pair);
@@ -244,19 +254,22 @@ fn add_ttl(pattern: &str, millis: Option<u64>, all: &mut Definitions) {
     if path.starts_with(INTERNAL) || millis.is_none() && is_default(path, pattern, all) {
         return;
     }
-    for database in
-        all.databases.iter_mut().filter(|it| is_below(path, &it.name) || is_below(&it.name, path))
+    for database in all
+        .databases
+        .iter_mut()
+        .filter(|database| is_below(path, &database.name) || is_below(&database.name, path))
     {
-        let limits = database.retention_seconds.into_iter().chain(millis.map(|it| it / 1000));
+        let limits =
+            database.retention_seconds.into_iter().chain(millis.map(|millis| millis / 1000));
         database.retention_seconds = limits.min();
     }
-    let ttl = millis.map_or_else(|| "INF".to_owned(), |it| it.to_string());
+    let ttl = millis.map_or_else(|| "INF".to_owned(), |millis| millis.to_string());
     let set = Definition::new(
         format!("TTL {ttl} on {pattern}"),
         Last,
         format!("SET TTL TO {pattern} {ttl}"),
     );
-    match all.databases.iter_mut().find(|it| is_below(path, &it.name)) {
+    match all.databases.iter_mut().find(|database| is_below(path, &database.name)) {
         Some(database) => database.definitions.push(set),
         None => all.global.push(set),
     }

@@ -20,7 +20,10 @@ pub(in crate::iotdb) fn statement(user: &str, password: &str) -> Statement {
 /// Rejects a password that IoTDB would reject with an error that quotes it. Stricter rules that depend on a setting, such as
 /// `enforce_strong_password` of newer releases, are left to IoTDB.
 pub(in crate::iotdb) fn check(password: &str) -> Result<(), Unsupported> {
-    let reason = if !password.chars().all(|it| it.is_ascii_alphanumeric() || SYMBOLS.contains(it)) {
+    let reason = if !password
+        .chars()
+        .all(|character| character.is_ascii_alphanumeric() || SYMBOLS.contains(character))
+    {
         "contains a character that IoTDB does not accept"
     } else if !LENGTH.contains(&password.len()) {
         "is too short or too long for IoTDB"

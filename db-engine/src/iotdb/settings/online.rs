@@ -15,7 +15,7 @@ const TABLE: &str = include_str!("online.txt");
 
 /// True if a DataNode of this release can take the value online. The value must be plain, because a statement contains it.
 pub(super) fn is_online(version: &str, setting: &str, value: &str) -> bool {
-    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit());
+    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let kind = TABLE.lines().find_map(|line| line.strip_prefix(setting)?.strip_prefix(' '));
     let is_valid = match kind {
         Some("bool") => value == "true" || value == "false",

@@ -66,7 +66,7 @@ impl IotdbSim {
     }
 
     pub(crate) fn restore_database(&mut self, name: &str) {
-        if !self.databases.iter().any(|it| it == name) {
+        if !self.databases.iter().any(|database| database == name) {
             self.databases.push(name.to_owned());
         }
     }
@@ -88,7 +88,7 @@ impl IotdbSim {
         let ttls = observed
             .database_options
             .iter()
-            .filter_map(|(name, it)| Some((name.clone(), ttl_ms(it)?)));
+            .filter_map(|(name, options)| Some((name.clone(), ttl_ms(options)?)));
         self.ttls.extend(ttls);
     }
 }

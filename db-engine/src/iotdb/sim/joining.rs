@@ -29,9 +29,9 @@ impl IotdbSim {
                     node.data.clone_from(&process.data);
                 }
             });
-            self.pending_joins.retain(|it| it.address != process.address);
+            self.pending_joins.retain(|joiner| joiner.address != process.address);
         } else if let Some(second) =
-            self.second_cluster.as_mut().filter(|it| it.has_process(process))
+            self.second_cluster.as_mut().filter(|second| second.has_process(process))
         {
             second.member_up(process, now_ms);
         } else if !self.pending_joins.contains(process) {
@@ -50,7 +50,8 @@ impl IotdbSim {
         }
         self.update_removal_targets(now_ms);
         self.run_queued_removals(now_ms);
-        while let Some(at) = self.pending_joins.iter().position(|it| self.joins_second_cluster(it))
+        while let Some(at) =
+            self.pending_joins.iter().position(|joiner| self.joins_second_cluster(joiner))
         {
             let process = self.pending_joins.remove(at);
             let bootstrap = &self.bootstrap;
@@ -94,7 +95,7 @@ impl IotdbSim {
             (node.up, node.is_waiting, node.changed_ms) = (false, false, now_ms)
         });
         running.into_iter().for_each(|id| self.open_gaps_after_stop(id, now_ms));
-        self.second_cluster.iter_mut().for_each(|it| it.member_down(address, now_ms));
+        self.second_cluster.iter_mut().for_each(|second| second.member_down(address, now_ms));
         self.update_removal_targets(now_ms);
     }
 
@@ -110,9 +111,9 @@ impl IotdbSim {
     /// Returns the cluster of the process at `address`: `self`, or a second cluster that a wiped seed ConfigNode bootstrapped.
     pub(super) fn cluster_at(&self, address: &str) -> &Self {
         let is_running =
-            |it: &&Self| it.nodes.values().any(|node| node.up && node.address == address);
+            |cluster: &&Self| cluster.nodes.values().any(|node| node.up && node.address == address);
         let second = self.second_cluster.as_deref().filter(|_| !is_running(&self));
-        second.map(|it| it.cluster_at(address)).filter(is_running).unwrap_or(self)
+        second.map(|second| second.cluster_at(address)).filter(is_running).unwrap_or(self)
     }
 
     fn seed<'a>(&'a self, joiner: &'a StartParameters) -> &'a str {
@@ -128,7 +129,7 @@ impl IotdbSim {
         let seed_in_second_cluster = self
             .second_cluster
             .as_ref()
-            .is_some_and(|it| it.cluster_at(seed).nodes.find_by_address(seed).is_some());
+            .is_some_and(|second| second.cluster_at(seed).nodes.find_by_address(seed).is_some());
         let seed_is_local = self.nodes.find_by_address(seed).is_some_and(|(_, node)| node.up);
         is_new && !self.nodes.is_empty() && (bootstraps || seed_in_second_cluster && !seed_is_local)
     }

@@ -65,33 +65,35 @@ impl IotdbSim {
         (from, to): (i64, i64),
         now_ms: u64,
     ) -> Option<String> {
-        let data_node = |id: i64| self.nodes.get(&id).filter(|it| it.kind == MemberKind::DataNode);
+        let data_node =
+            |id: i64| self.nodes.get(&id).filter(|node| node.kind == MemberKind::DataNode);
         let target = data_node(to);
         let is_running = target.is_some_and(|node| status(to, node, now_ms) == RUNNING);
         let is_departing =
             |id: &i64| data_node(*id).is_some_and(|node| node.removal_started_ms.is_some());
-        match () {
-            () if data_node(from).is_none() => Some(format!("no original DataNode {from}")),
-            () if target.is_none() => Some(format!("no target DataNode {to}")),
-            () if region.migration.is_some() => Some(format!(
-                "another RegionMigrateProcedure of the same consensus group {id} is already in processing. A consensus \
-                 group is able to have at most 1 RegionMigrateProcedure at the same time. For further information, \
-                 please search [pid22] in log. "
-            )),
-            () if !region.nodes.contains(&from) => {
-                Some(format!("the original DataNode {from} doesn't contain Region {id}"))
-            }
-            () if region.nodes.contains(&to) => {
-                Some(format!("the target DataNode {to} already contains Region {id}"))
-            }
-            () if region.nodes.iter().chain([&to]).any(is_departing) => Some(
-                "another RemoveDataNodesProcedure is already in processing which conflicts with this \
-                 RegionMigrateProcedure."
-                    .to_owned(),
-            ),
-            () if !is_running => Some(format!("the destDataNode {to} is ReadOnly or Unknown.")),
-            () => None,
-        }
+        Some(if data_node(from).is_none() {
+            format!("no original DataNode {from}")
+        } else if target.is_none() {
+            format!("no target DataNode {to}")
+        } else if region.migration.is_some() {
+            format!(
+                "another RegionMigrateProcedure of the same consensus group {id} is already in \
+                 processing. A consensus group is able to have at most 1 RegionMigrateProcedure \
+                 at the same time. For further information, please search [pid22] in log. "
+            )
+        } else if !region.nodes.contains(&from) {
+            format!("the original DataNode {from} doesn't contain Region {id}")
+        } else if region.nodes.contains(&to) {
+            format!("the target DataNode {to} already contains Region {id}")
+        } else if region.nodes.iter().chain([&to]).any(is_departing) {
+            "another RemoveDataNodesProcedure is already in processing which conflicts with this \
+             RegionMigrateProcedure."
+                .to_owned()
+        } else if !is_running {
+            format!("the destDataNode {to} is ReadOnly or Unknown.")
+        } else {
+            return None;
+        })
     }
 
     pub(super) fn has_migrations(&self) -> bool {
@@ -104,7 +106,7 @@ impl IotdbSim {
             return;
         }
         let is_running = |id: i64| {
-            self.nodes.get(&id).is_some_and(|it| it.is_running() && !it.is_removed(now_ms))
+            self.nodes.get(&id).is_some_and(|node| node.is_running() && !node.is_removed(now_ms))
         };
         let finished: Vec<(usize, bool)> = (0..)
             .zip(self.regions.0.iter())

@@ -15,7 +15,8 @@ impl IotdbSim {
     /// Creates a cluster, not yet bootstrapped, from the settings of its first process.
     pub(crate) fn from_first_process(first: &DatabaseProcess, id: &str, build_info: &str) -> Self {
         let seeds = ["cn_seed_config_node", "dn_seed_config_node"];
-        let seed = seeds.into_iter().map(|it| first.value(it)).find(|it| !it.is_empty());
+        let seed =
+            seeds.into_iter().map(|variable| first.value(variable)).find(|seed| !seed.is_empty());
         Self::new(IotdbBootstrap {
             cluster_name: first
                 .env
@@ -98,10 +99,10 @@ impl Simulation for IotdbSim {
     }
 
     fn removal_reaction(&self, address: &str, now_ms: u64) -> Option<RemovalReaction> {
-        match () {
-            () if self.should_exit(address, now_ms) => Some(RemovalReaction::Exits),
-            () if self.is_removed(address, now_ms) => Some(RemovalReaction::StopsResponding),
-            () => None,
+        if self.should_exit(address, now_ms) {
+            Some(RemovalReaction::Exits)
+        } else {
+            self.is_removed(address, now_ms).then_some(RemovalReaction::StopsResponding)
         }
     }
 

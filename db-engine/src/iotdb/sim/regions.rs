@@ -136,7 +136,7 @@ impl IotdbSim {
 
     /// Adds a data region, and the database's schema region if it has none, on the writable DataNodes with the fewest replicas.
     pub(crate) fn restore_region(&mut self, name: &str, bytes: u64) -> Result<(), String> {
-        let database = self.databases.iter().position(|it| it == name);
+        let database = self.databases.iter().position(|database| database == name);
         let database = database.ok_or_else(|| format!("database {name} does not exist"))?;
         let writable: Vec<i64> = self.data_nodes().filter(|id| !self.is_read_only(*id)).collect();
         let schema = (true, self.bootstrap.schema_replication, 0);
@@ -148,11 +148,11 @@ impl IotdbSim {
                 self.regions.counts(&writable).into_iter().map(|(schema, data)| (data, schema));
             let emptiest: BTreeSet<_> = counts.zip(writable.iter().copied()).collect();
             let nodes: Vec<i64> =
-                emptiest.into_iter().map(|it| it.1).take(replicas as usize).collect();
+                emptiest.into_iter().map(|candidate| candidate.1).take(replicas as usize).collect();
             if nodes.len() < replicas as usize {
                 return Err(format!("too few DataNodes for {replicas} replicas"));
             }
-            let id = self.regions.0.last().and_then(|it| Some(it.id? + 1));
+            let id = self.regions.0.last().and_then(|region| Some(region.id? + 1));
             Arc::make_mut(&mut self.regions.0).push(Region {
                 id,
                 is_schema,
@@ -180,7 +180,7 @@ impl IotdbSim {
             holders.sort_by_key(|member| Some(*member) != leader);
             let is_schema = layout.group(group).kind == RegionKind::Schema;
             let sizes = layout.replicas(group).map(|replica| layout.all_bytes()[replica]);
-            let written = observed.partitions.map_or(0, |it| it.written);
+            let written = observed.partitions.map_or(0, |partitions| partitions.written);
             Region {
                 id: Some(*id),
                 is_schema,
@@ -193,7 +193,8 @@ impl IotdbSim {
             }
         };
         let regions = layout.groups().zip(&observed.groups).map(region);
-        self.regions = Regions(Arc::new(regions.filter(|it| !it.nodes.is_empty()).collect()));
+        self.regions =
+            Regions(Arc::new(regions.filter(|region| !region.nodes.is_empty()).collect()));
         self.list_databases_first(observed.databases.clone());
     }
 
@@ -216,7 +217,8 @@ impl IotdbSim {
 
     /// Discards the copies made for nodes whose removal failed. These nodes keep their replicas.
     pub(super) fn abort_drain(&mut self, aborted: &[i64]) {
-        let is_copied = |region: &Region| aborted.iter().any(|it| region.copies.contains_key(it));
+        let is_copied =
+            |region: &Region| aborted.iter().any(|node| region.copies.contains_key(node));
         if self.regions.0.iter().any(is_copied) {
             for region in Arc::make_mut(&mut self.regions.0) {
                 region.copies.retain(|node, _| !aborted.contains(node));
@@ -234,10 +236,14 @@ impl IotdbSim {
             return;
         }
         let nodes: Vec<i64> = self.data_nodes().collect();
-        let move_role = |node: &i64| match () {
-            () if departing.contains(node) => MoveRole::Draining,
-            () if self.is_read_only(*node) => MoveRole::SourceOnly,
-            () => MoveRole::Balanced,
+        let move_role = |node: &i64| {
+            if departing.contains(node) {
+                MoveRole::Draining
+            } else if self.is_read_only(*node) {
+                MoveRole::SourceOnly
+            } else {
+                MoveRole::Balanced
+            }
         };
         let members = (0..).zip(&nodes).map(|(index, node)| LayoutMember {
             move_role: move_role(node),
@@ -245,7 +251,7 @@ impl IotdbSim {
         });
         let mut layout = Layout::new(members.collect());
         let index =
-            |node: &i64| nodes.binary_search(node).ok().and_then(|it| u32::try_from(it).ok());
+            |node: &i64| nodes.binary_search(node).ok().and_then(|index| u32::try_from(index).ok());
         let regions = Arc::make_mut(&mut self.regions.0);
         for region in regions.iter() {
             let effective_holder = |node| region.copies.get(node).unwrap_or(node);
@@ -338,7 +344,8 @@ pub(super) fn rows(
     node_filter: Option<&[i64]>,
 ) -> Vec<Vec<Value>> {
     let mut rows = Vec::new();
-    let regions = sim.regions.0.iter().enumerate().filter(|(_, it)| kinds.contains(&it.is_schema));
+    let regions =
+        sim.regions.0.iter().enumerate().filter(|(_, region)| kinds.contains(&region.is_schema));
     for (at, region) in regions {
         let can_lead =
             |id: &&i64| sim.nodes.get(id).is_some_and(|node| node.can_lead(**id, now_ms));

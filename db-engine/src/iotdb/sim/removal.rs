@@ -39,7 +39,7 @@ impl IotdbSim {
         };
         Some(match since {
             Ok(since) => {
-                self.nodes.update([id], |it| it.removal_started_ms = Some(since));
+                self.nodes.update([id], |node| node.removal_started_ms = Some(since));
                 Answer::Accepted
             }
             Err(refusal) => refusal,
@@ -60,7 +60,8 @@ impl IotdbSim {
         if available < replicas + usize::from(is_reachable(id)) {
             return Err(too_few_data_nodes(available, replicas));
         }
-        let is_running = self.nodes.get(&id).is_some_and(|it| status(id, it, now_ms) == RUNNING);
+        let is_running =
+            self.nodes.get(&id).is_some_and(|node| status(id, node, now_ms) == RUNNING);
         if bootstrap.schema_replication.min(bootstrap.data_replication) < 2 && !is_running {
             return Err(forwarded(1003, "Failed to remove all requested data nodes"));
         }
@@ -150,7 +151,7 @@ fn parse_removal(text: &str) -> Result<(MemberKind, i64), Answer> {
         (MemberKind::DataNode, "DATANODE")
     };
     let ids = rest.get(name.len()..).unwrap_or_default().trim_start();
-    let digits = ids.find(|it: char| !it.is_ascii_digit()).unwrap_or(ids.len());
+    let digits = ids.find(|character: char| !character.is_ascii_digit()).unwrap_or(ids.len());
     let (id, remainder) = ids.split_at(digits);
     let syntax_error = |suffix: &str, message: String| {
         Err(refused(700, format!("line 1:{} {message}", text.len() - suffix.len())))

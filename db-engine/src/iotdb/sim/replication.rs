@@ -32,10 +32,12 @@ impl IotdbSim {
         let selected = self
             .nodes
             .iter()
-            .filter(|(_, it)| it.is_running() && hosts.contains(host(&it.address)));
+            .filter(|(_, node)| node.is_running() && hosts.contains(host(&node.address)));
         let mut pages: BTreeMap<i64, String> =
             selected.map(|(id, _)| (*id, String::new())).collect();
-        for (index, region) in self.regions.0.iter().enumerate().filter(|(_, it)| !it.is_schema) {
+        for (index, region) in
+            self.regions.0.iter().enumerate().filter(|(_, region)| !region.is_schema)
+        {
             let id = region.id.map_or_else(|| index.to_string(), |id| id.to_string());
             for sender in region.holders() {
                 let Some(page) = pages.get_mut(&sender) else { continue };
@@ -53,7 +55,8 @@ impl IotdbSim {
                     let gaps = self.region_gaps(index).filter(|gap| gap.missing_on.contains(&peer));
                     let backlogs = gaps.filter_map(|gap| Some((gap.rows, gap.backlog?)));
                     let (mut lag, mut is_sending) = (0, false);
-                    for (rows, backlog) in backlogs.filter(|(_, it)| it.sender == sender) {
+                    for (rows, backlog) in backlogs.filter(|(_, backlog)| backlog.sender == sender)
+                    {
                         lag += rows;
                         is_sending |= !backlog.is_stalled;
                     }
@@ -89,7 +92,7 @@ impl IotdbSim {
     pub fn uncopied_rows(&self, name: &str) -> UncopiedRows {
         let is_running = |id: &i64| self.nodes.get(id).is_some_and(|node| node.is_running());
         let is_named_node = |id: i64| {
-            self.nodes.get(&id).is_some_and(|it| it.is_running() && host(&it.address) == name)
+            self.nodes.get(&id).is_some_and(|node| node.is_running() && host(&node.address) == name)
         };
         let gaps =
             self.rows.gaps.values().flatten().filter(|gap| gap.missing_on.iter().any(is_running));
@@ -114,13 +117,21 @@ impl IotdbSim {
             _ => return 0,
         };
         let Ok(node) = node.parse::<i64>() else { return 0 };
-        let is_running = |id: &i64| self.nodes.get(id).is_some_and(|it| it.is_running());
+        let is_running = |id: &i64| self.nodes.get(id).is_some_and(|node| node.is_running());
         let is_affected = |index: &usize| {
-            let id = self.regions.0.get(*index).and_then(|it| it.id.or(i64::try_from(*index).ok()));
+            let id = self
+                .regions
+                .0
+                .get(*index)
+                .and_then(|region| region.id.or(i64::try_from(*index).ok()));
             region.is_none() || id == region
         };
-        let gaps =
-            self.rows.gaps.iter().filter(|(index, _)| is_affected(index)).flat_map(|(_, it)| it);
+        let gaps = self
+            .rows
+            .gaps
+            .iter()
+            .filter(|(index, _)| is_affected(index))
+            .flat_map(|(_, gaps)| gaps);
         let only_on_node = gaps.filter(|gap| gap.present_on.iter().eq([&node]));
         let can_be_saved = |gap: &&Gap| {
             gap.backlog.is_none() || is_running(&node) && gap.missing_on.iter().any(is_running)
@@ -150,7 +161,9 @@ impl IotdbSim {
     pub(super) fn run_on_files(&mut self, recipient: &str, words: &[&str]) -> Option<Answer> {
         let (id, _) = self.nodes.find_by_address(recipient)?;
         match words {
-            [PROGRAM, "clean"] => drop(self.rows.unclean_stops.remove(recipient)),
+            [PROGRAM, "clean"] => {
+                self.rows.unclean_stops.remove(recipient);
+            }
             [PROGRAM, ..] => {}
             [counts::PROGRAM, region] => return Some(self.count_values(id, region)),
             ["LOAD", path, ..]

@@ -103,16 +103,19 @@ impl IotdbSim {
     /// Marks rows as missing on DataNode `id`, in each of its data regions that has another running replica.
     fn open_gaps(&mut self, id: i64, backlog: impl Fn(i64) -> Option<Backlog>) {
         let regions = self.regions.0.iter().enumerate();
-        for (index, region) in regions.filter(|(_, it)| !it.is_schema && it.nodes.contains(&id)) {
-            let is_running =
-                |node: &i64| *node != id && self.nodes.get(node).is_some_and(|it| it.is_running());
+        for (index, region) in
+            regions.filter(|(_, region)| !region.is_schema && region.nodes.contains(&id))
+        {
+            let is_running = |node: &i64| {
+                *node != id && self.nodes.get(node).is_some_and(|peer| peer.is_running())
+            };
             let has: BTreeSet<i64> = region.nodes.iter().copied().filter(is_running).collect();
             let Some(backlog) = has.first().map(|sender| backlog(*sender)) else { continue };
             let lacks = region.nodes.iter().copied().filter(|node| !has.contains(node)).collect();
             let gap = Gap { rows: GAP_ROWS, present_on: has, missing_on: lacks, backlog };
             let gaps = Arc::make_mut(&mut self.rows.gaps).entry(index).or_default();
-            let is_similar = |it: &Gap| {
-                it.missing_on == gap.missing_on && it.backlog.is_some() == backlog.is_some()
+            let is_similar = |other: &Gap| {
+                other.missing_on == gap.missing_on && other.backlog.is_some() == backlog.is_some()
             };
             if !gaps.iter().any(is_similar) {
                 gaps.push(gap);

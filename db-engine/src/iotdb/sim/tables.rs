@@ -15,13 +15,13 @@ pub(super) fn is_query(dialect: SqlDialect, upper: &str) -> bool {
                 || find(upper).is_some()
                 || parse_node_filter(upper).is_some()
         }
-        SqlDialect::ResultTable
+        SqlDialect::TableModel
             if [queries::TABLE_DATABASES.text, queries::VERSION.text].contains(&upper) =>
         {
             true
         }
         // The other database queries have different columns in this dialect, and tsinfra does not use them.
-        SqlDialect::ResultTable => find(upper).is_some_and(|(show, _)| !lists_databases(&show)),
+        SqlDialect::TableModel => find(upper).is_some_and(|(show, _)| !lists_databases(&show)),
     }
 }
 
@@ -46,7 +46,8 @@ pub(super) fn table(
         return None;
     }
     if !dialect.is_default() && upper == queries::TABLE_DATABASES.text {
-        let columns = queries::TABLE_DATABASES.columns.iter().map(|&it| it.to_owned()).collect();
+        let columns =
+            queries::TABLE_DATABASES.columns.iter().map(|&column| column.to_owned()).collect();
         return Some(ResultTable { columns, rows: super::databases::table_databases(sim) });
     }
     let (show, mut rows) = match parse_node_filter(upper) {

@@ -65,7 +65,7 @@ impl Import for Iotdb {
         settings.extend(files.clone().flat_map(|(_, text)| properties(text)));
         let variables = container.env.iter().filter(|(name, _)| is_setting_variable(name));
         settings.extend(variables.clone().map(|(name, value)| (name.clone(), value.clone())));
-        let mentions = |word: &str| container.words.iter().any(|it| it.contains(word));
+        let mentions = |word: &str| container.words.iter().any(|argument| argument.contains(word));
         let has = |setting: &str| settings.contains_key(setting);
         let roles = match (mentions("confignode"), mentions("datanode")) {
             (false, false) if container.image.ends_with("-confignode") => (true, false),
@@ -146,8 +146,8 @@ fn read_settings(
         check_fixed_port("rest_service_port", value("rest_service_port"), REST_PORT)?;
     }
     for (name, default) in PORT_SETTINGS {
-        let number = value(name).and_then(|it| it.trim().parse().ok());
-        config.ports.extend(number.filter(|it| *it != default).map(|it| (default, it)));
+        let number = value(name).and_then(|port| port.trim().parse().ok());
+        config.ports.extend(number.filter(|port| *port != default).map(|port| (default, port)));
     }
     if let Some((name, _)) = settings.iter().find(|(name, value)| {
         value.contains("OBJECT_STORAGE") || check_persistent_dir(name, value).is_err()
@@ -168,7 +168,8 @@ fn read_settings(
     // Any other value is the pod's name, which tsinfra also uses if the release then accepts port forwarding.
     settings.retain(|name, value| name != RPC_ADDRESS || value == ALL_INTERFACES);
     settings.retain(|name, _| {
-        !RESERVED.iter().any(|(it, _)| it == name) && !OLD_SEED_SETTINGS.contains(&name.as_str())
+        !RESERVED.iter().any(|(reserved, _)| reserved == name)
+            && !OLD_SEED_SETTINGS.contains(&name.as_str())
     });
     config.settings = settings;
     Ok(())
@@ -176,8 +177,10 @@ fn read_settings(
 
 /// True if the image's entrypoint copies a variable into the configuration file.
 fn is_setting_variable(name: &str) -> bool {
-    name.starts_with(|it: char| it.is_ascii_lowercase())
-        && name.chars().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == '_')
+    name.starts_with(|first: char| first.is_ascii_lowercase())
+        && name.chars().all(|character| {
+            character.is_ascii_lowercase() || character.is_ascii_digit() || character == '_'
+        })
 }
 
 fn is_properties_file(path: &str) -> bool {

@@ -26,7 +26,7 @@ fn is_true(text: &str) -> bool {
 
 /// Accepts a keyword from the catalog, which cannot be quoted.
 fn keyword(text: &str) -> QueryResult<&str> {
-    if !text.is_empty() && text.bytes().all(|it| it.is_ascii_uppercase() || it == b' ') {
+    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b' ') {
         Ok(text)
     } else {
         Err(Unanswered::Failed(format!("`{text}` is not a valid privilege or user option")))
@@ -50,7 +50,7 @@ pub(super) fn users(answers: &Answers) -> QueryResult<Vec<Definition>> {
             });
         }
         // `CREATE ROLE` implies `NOLOGIN`, and the catalog does not store `LOGIN`.
-        if !words.iter().any(|it| it == "NOLOGIN") {
+        if !words.iter().any(|word| word == "NOLOGIN") {
             words.push("LOGIN".to_owned());
         }
         let (kind, name) = (if is_true(&is_role) { "ROLE" } else { "USER" }, quote(&name));

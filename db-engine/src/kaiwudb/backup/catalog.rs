@@ -146,7 +146,7 @@ pub(super) fn read(answers: &Answers) -> QueryResult<Vec<Database>> {
         read_objects(database, answers)?;
         for object in &mut database.objects {
             if database.is_time_series && object.kind == "table" {
-                let seconds = lifetimes.get(&object.id).and_then(|it| it.parse().ok());
+                let seconds = lifetimes.get(&object.id).and_then(|lifetime| lifetime.parse().ok());
                 object.retention = seconds.ok_or_else(|| retentions.invalid("lifetime"))?;
             } else if object.kind == "sequence" && !object.create.ends_with(" VIRTUAL") {
                 // The column is from `sql/sqlbase/result_columns.go`.
@@ -158,7 +158,7 @@ pub(super) fn read(answers: &Answers) -> QueryResult<Vec<Database>> {
     answers.require(sequences.iter().map(|(query, _)| query.clone()))?;
     for (query, sequence) in sequences {
         let table = answers.table(&query)?;
-        let value = table.texts(["last_value"])?.first().and_then(|[it]| it.parse().ok());
+        let value = table.texts(["last_value"])?.first().and_then(|[text]| text.parse().ok());
         sequence.last_value = Some(value.ok_or_else(|| table.invalid("last_value"))?);
     }
     Ok(databases.into_values().collect())
@@ -216,7 +216,7 @@ fn read_objects(database: &mut Database, answers: &Answers) -> QueryResult<()> {
     }
     database.grants = schema_grants?.texts(["table_schema", "grantee", "privilege_type"])?;
     // The queries run at different times, so a table can be created, dropped or renamed between them.
-    match all.iter().find(|it| it.kind == "table" && it.columns.is_empty()) {
+    match all.iter().find(|object| object.kind == "table" && object.columns.is_empty()) {
         Some(table) => Err(Unanswered::Failed(format!(
             "the catalog lists no columns for table {}; if the table was being changed, try again",
             qualify(&database.name, &table.path())

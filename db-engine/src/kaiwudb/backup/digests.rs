@@ -64,7 +64,8 @@ pub(super) fn fingerprint(
         };
         let Some(filter) = filter else { continue };
         for columns in table.columns.chunks(COLUMNS_PER_QUERY) {
-            let list: Vec<String> = columns.iter().flat_map(|it| aggregates(table, it)).collect();
+            let list: Vec<String> =
+                columns.iter().flat_map(|column| aggregates(table, column)).collect();
             let from = qualify(&database.name, &table.name);
             let query = format!("SELECT {} FROM {from}{filter}", list.join(", "));
             reads.push((Statement::read(query), table, columns));
@@ -78,7 +79,7 @@ pub(super) fn fingerprint(
         let mut cells = row.iter();
         for column in columns {
             let count =
-                cells.next().and_then(|it| it.as_u64().or_else(|| it.as_str()?.parse().ok()));
+                cells.next().and_then(|cell| cell.as_u64().or_else(|| cell.as_str()?.parse().ok()));
             let count = count.ok_or_else(|| result.invalid("count"))?;
             let values = aggregates(table, column).into_iter().skip(1);
             let values =

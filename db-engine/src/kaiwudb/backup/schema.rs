@@ -28,7 +28,7 @@ pub(super) fn define(source: &Database) -> QueryResult<Schema<'_>> {
     let mut schema = Schema { database, objects: Vec::new(), omitted: Vec::new() };
     // A table can use a newer sequence, and a view can use both.
     for kind in ["sequence", "table", "view"] {
-        for object in source.objects.iter().filter(|it| it.kind == kind) {
+        for object in source.objects.iter().filter(|object| object.kind == kind) {
             schema.add(source, object).ok_or_else(|| {
                 let name = qualify(&source.name, &object.path());
                 Unanswered::Failed(format!("the definition of {kind} {name} has an unknown format"))
@@ -52,7 +52,7 @@ fn containers(source: &Database) -> Vec<Definition> {
     };
     let database = Definition::new("database", RestoreStage::BeforeRows, start);
     // A schema's name cannot include a database.
-    let schemas = source.schemas.iter().filter(|it| *it != PUBLIC).map(|name| {
+    let schemas = source.schemas.iter().filter(|schema| *schema != PUBLIC).map(|name| {
         let name = quote(name);
         Definition::new(format!("schema {name}"), RestoreStage::BeforeRows, "USE ")
             .then(DefinitionPart::Database, format!("; CREATE SCHEMA {name}; USE defaultdb"))
@@ -64,7 +64,7 @@ impl<'a> Schema<'a> {
     fn add(&mut self, source: &Database, object: &'a Object) -> Option<()> {
         let dependencies = object.dependencies.iter();
         let known: Vec<&Object> = dependencies
-            .filter_map(|[id, _]| self.objects.iter().find(|it| it.id == *id).copied())
+            .filter_map(|[id, _]| self.objects.iter().find(|known| known.id == *id).copied())
             .collect();
         match object.kind.as_str() {
             "sequence" => self.database.definitions.push(statements::sequence(object)?),
@@ -91,7 +91,7 @@ impl<'a> Schema<'a> {
         let name = qualify(&source.name, &path);
         // The statement of a time-series table lacks its tag indexes. They precede the comments, which can refer to them.
         for (index, columns) in table.indexes.iter().filter(|_| source.is_time_series) {
-            let (index, columns) = (quote(index), columns.iter().map(|it| quote(it)));
+            let (index, columns) = (quote(index), columns.iter().map(|column| quote(column)));
             let columns = columns.collect::<Vec<_>>().join(", ");
             let (key, start) =
                 (format!("index {path}@{index}"), format!("CREATE INDEX {index} ON "));
@@ -99,9 +99,12 @@ impl<'a> Schema<'a> {
             definitions
                 .push(definition.then(DefinitionPart::Database, format!(".{path} ({columns})")));
         }
-        used.retain(|it| it.kind == "sequence");
+        used.retain(|object| object.kind == "sequence");
         definitions.extend(statements::table(source, table, &used)?);
-        let keys = table.alterations.iter().map(|it| statements::foreign_key(source, table, it));
+        let keys = table
+            .alterations
+            .iter()
+            .map(|alteration| statements::foreign_key(source, table, alteration));
         let keys: Vec<Definition> = keys.flatten().collect();
         if keys.len() < table.alterations.len() {
             self.omitted.push(format!(
@@ -117,7 +120,7 @@ impl<'a> Schema<'a> {
         }
         let retentions = [self.database.retention_seconds, Some(table.retention)];
         self.database.retention_seconds =
-            retentions.into_iter().flatten().filter(|it| *it > 0).min();
+            retentions.into_iter().flatten().filter(|seconds| *seconds > 0).min();
         self.database.tables.push(shape(source, table));
         Some(())
     }
@@ -134,8 +137,10 @@ fn is_finer_than_milliseconds(column: &Column) -> bool {
 fn shape(source: &Database, table: &Object) -> TableShape {
     // A table without a primary key has the hidden key `rowid`. Exporting it makes a repeated import overwrite the same rows.
     let has_hidden_key = !source.is_time_series && !statements::has_primary_key(table);
-    let stored =
-        table.columns.iter().filter(|it| !it.is_computed && (!it.is_hidden || has_hidden_key));
+    let stored = table
+        .columns
+        .iter()
+        .filter(|column| !column.is_computed && (!column.is_hidden || has_hidden_key));
     let column = |column: &Column| ColumnShape {
         name: column.name.clone(),
         kind: value_kind(&column.sql_type, source.is_time_series),
@@ -146,7 +151,7 @@ fn shape(source: &Database, table: &Object) -> TableShape {
             .columns
             .first()
             .filter(|_| source.is_time_series)
-            .map(|it| it.name.clone()),
+            .map(|column| column.name.clone()),
         columns: stored.map(column).collect(),
     }
 }

@@ -48,7 +48,7 @@ pub(super) struct Token<'a> {
 impl Token<'_> {
     /// The name that the token stands for. KWDB quotes every name that has an uppercase letter, and prints keywords in uppercase.
     pub(super) fn name(&self) -> String {
-        match self.text.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
+        match self.text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
             Some(quoted) => quoted.replace("\"\"", "\""),
             None => self.text.to_owned(),
         }
@@ -57,17 +57,21 @@ impl Token<'_> {
 
 /// Returns `None` for an unterminated quote, a comment or a `$` string. KWDB prints none of them, and each could hide a `;`.
 pub(super) fn tokens(mut rest: &str) -> Option<Vec<Token<'_>>> {
-    let is_word = |it: char| it.is_ascii_alphanumeric() || "_$".contains(it) || !it.is_ascii();
+    let is_word = |character: char| {
+        character.is_ascii_alphanumeric() || "_$".contains(character) || !character.is_ascii()
+    };
     let mut tokens = Vec::new();
     loop {
         let text = rest.trim_ascii_start();
-        let starts = |prefixes: &[&str]| prefixes.iter().any(|it| text.starts_with(it));
+        let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| text.starts_with(prefix));
         let length = match text.chars().next() {
             None => return Some(tokens),
             Some(_) if starts(&["--", "/*", "$"]) => return None,
             Some(_) if starts(&["e'", "E'", "b'"]) => 1 + quoted_length(&text[1..], true)?,
             Some('\'' | '"') => quoted_length(text, false)?,
-            Some(first) if is_word(first) => text.find(|it| !is_word(it)).unwrap_or(text.len()),
+            Some(first) if is_word(first) => {
+                text.find(|character| !is_word(character)).unwrap_or(text.len())
+            }
             Some(_) => 1,
         };
         tokens.push(Token { space: &rest[..rest.len() - text.len()], text: &text[..length] });

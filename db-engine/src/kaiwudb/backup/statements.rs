@@ -41,7 +41,7 @@ pub(super) fn table(
     let key = (format!("table {}", table.path()), RestoreStage::BeforeRows);
     let mut definition = begin(key, table, (create, at))?;
     for (before, token) in
-        create.windows(3).skip(at - 1).map(|it| ([it[0].text, it[1].text], it[2]))
+        create.windows(3).skip(at - 1).map(|window| ([window[0].text, window[1].text], window[2]))
     {
         // KWDB resolves the argument of `nextval` in the session's database.
         let sequence = (before == ["nextval", "("]).then(|| named_sequence(token, sequences));
@@ -86,14 +86,15 @@ fn named_sequence<'a>(argument: Token<'_>, sequences: &[&'a Object]) -> Option<&
     let path = argument.text.strip_prefix('\'')?.strip_suffix('\'')?.replace("''", "'");
     let last = *tokens(&path)?.last()?;
     let name = if last.text.starts_with('"') { last.name() } else { last.text.to_lowercase() };
-    sequences.iter().find(|it| it.name == name).copied()
+    sequences.iter().find(|sequence| sequence.name == name).copied()
 }
 
 /// Restores the defaults of the form `e'...'`. KWDB prints them in lowercase, without the `e`, and with `\u` escapes decoded
 /// (`ColumnDescriptor.SQLString` in `sql/sqlbase/structured.go`). That changes the value, and can end the string early.
 fn repair_defaults(table: &Object) -> String {
     table.columns.iter().fold(table.create.clone(), |create, column| {
-        let Some(inner) = column.default.strip_prefix("e'").and_then(|it| it.strip_suffix('\''))
+        let Some(inner) =
+            column.default.strip_prefix("e'").and_then(|rest| rest.strip_suffix('\''))
         else {
             return create;
         };
@@ -164,7 +165,7 @@ pub(super) fn foreign_key(database: &Database, table: &Object, text: &str) -> Op
     let name = tokens.get(find(&tokens, "CONSTRAINT")? + 1)?.name();
     // The statement lacks the schema of the referenced table.
     let [id, _] = table.dependencies.iter().find(|[_, key]| *key == name)?;
-    let referenced = database.objects.iter().find(|it| it.id == *id)?;
+    let referenced = database.objects.iter().find(|object| object.id == *id)?;
     let columns = references + find(&tokens[references..], "(")?;
     let key = (format!("foreign key {}.{}", table.path(), quote(&name)), RestoreStage::AfterRows);
     let start = append(begin(key, table, (&tokens, 2))?, &join(tokens.get(3..=references)?));

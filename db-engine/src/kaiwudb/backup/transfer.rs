@@ -44,10 +44,10 @@ pub(super) fn units(
         member.state == MemberState::Running && !topology.compute_members.contains(*address)
     });
     let mut members = members.map(|(address, _)| address).cycle();
-    check_directories(definitions.databases.iter().map(|it| &it.name))?;
-    let databases = definitions.databases.iter().filter(|it| !it.tables.is_empty());
+    check_directories(definitions.databases.iter().map(|database| &database.name))?;
+    let databases = definitions.databases.iter().filter(|database| !database.tables.is_empty());
     let unit = |database: &DatabaseDefinition| {
-        check_directories(database.tables.iter().map(|it| &it.name))?;
+        check_directories(database.tables.iter().map(|table| &table.name))?;
         Ok(ExportUnit {
             member: members.next().ok_or("no storage node is running")?.clone(),
             directory: directory(&database.name),
@@ -67,7 +67,7 @@ fn url(member_id: i64, path: &str) -> String {
 }
 
 fn column_list(table: &TableShape) -> String {
-    table.columns.iter().map(|it| quote(&it.name)).collect::<Vec<_>>().join(", ")
+    table.columns.iter().map(|column| quote(&column.name)).collect::<Vec<_>>().join(", ")
 }
 
 fn run(text: String) -> Instruction {
@@ -127,7 +127,7 @@ pub(super) fn import(
         // (`import_processor.go`), and takes the table offline. `CREATE TABLE AS` copies only the types (`sql/create_table.go`).
         let aliases = table.columns.iter().enumerate();
         let aliases: Vec<String> =
-            aliases.map(|(at, it)| format!("{} AS c{at}", quote(&it.name))).collect();
+            aliases.map(|(at, column)| format!("{} AS c{at}", quote(&column.name))).collect();
         vec![
             format!("DROP TABLE IF EXISTS {scratch}"),
             format!("CREATE TABLE {scratch} AS SELECT {} FROM {name} LIMIT 0", aliases.join(", ")),

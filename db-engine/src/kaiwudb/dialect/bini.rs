@@ -10,7 +10,7 @@ use super::{BuiltInZones, DefaultSettings, KaiwudbDialect, ServerBinary, names, 
 use crate::cluster::KaiwudbVariant;
 
 pub static BINI: KaiwudbDialect = KaiwudbDialect {
-    branch: KaiwudbVariant::Bini,
+    variant: KaiwudbVariant::Bini,
     program: ServerBinary {
         container: "bini",
         // No registry has this image, so the name stays short and resolves to an image loaded onto the node.

@@ -8,7 +8,7 @@ use crate::kaiwudb::replicas::SYSTEM_ZONES;
 use crate::statement::QuerySpec;
 
 pub static COCKROACH: KaiwudbDialect = KaiwudbDialect {
-    branch: KaiwudbVariant::Cockroach,
+    variant: KaiwudbVariant::Cockroach,
     // `cloud/kubernetes/bring-your-own-certs/cockroachdb-statefulset.yaml` at ded16373.
     program: ServerBinary {
         container: "cockroach",

@@ -12,7 +12,7 @@ use crate::kaiwudb::rpc::GrpcPaths;
 use crate::statement::QuerySpec;
 
 pub static KWDB: KaiwudbDialect = KaiwudbDialect {
-    branch: KaiwudbVariant::Kwdb,
+    variant: KaiwudbVariant::Kwdb,
     // The directories are from `en/deployment/cluster-deployment/docker-deployment.md` of KWDB/docs at 0a39416a.
     program: ServerBinary {
         container: "kwbase",

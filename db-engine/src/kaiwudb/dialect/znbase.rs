@@ -10,7 +10,7 @@ use crate::cluster::KaiwudbVariant;
 use crate::statement::QuerySpec;
 
 pub static ZNBASE: KaiwudbDialect = KaiwudbDialect {
-    branch: KaiwudbVariant::Znbase,
+    variant: KaiwudbVariant::Znbase,
     // From `build/deploy/Dockerfile` and `cloud/kubernetes/inspurclouddb-statefulset-secure.yaml`, which also has the tag.
     program: ServerBinary {
         container: "znbase",

@@ -14,10 +14,10 @@ use crate::statement::ResultTable;
 pub(super) fn table(sim: &KaiwudbSim, text: &str, now_ms: u64) -> Option<ResultTable> {
     let show = TOPOLOGY_QUERIES.into_iter().find(|show| show.text == text)?;
     let rows = match show {
-        it if it == STATUS => status(sim, now_ms),
-        it if it == CLUSTER_ID => vec![vec![json!(sim.cluster_id)]],
-        it if it == ZONES => tables::zones(sim),
-        it if it == SETTINGS => tables::settings(sim),
+        _ if show == STATUS => status(sim, now_ms),
+        _ if show == CLUSTER_ID => vec![vec![json!(sim.cluster_id)]],
+        _ if show == ZONES => tables::zones(sim),
+        _ if show == SETTINGS => tables::settings(sim),
         _ => sim.listed_databases(),
     };
     let columns = show.columns.iter().map(|&column| column.to_owned()).collect();

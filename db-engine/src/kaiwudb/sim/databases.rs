@@ -66,8 +66,10 @@ impl KaiwudbSim {
     /// Simulates `ALTER TS DATABASE "name" SET RETENTIONS = 90d`.
     pub(super) fn set_retentions(&mut self, text: &str) -> Answer {
         let arguments = text.strip_prefix("ALTER TS DATABASE ");
-        let arguments = arguments.and_then(|it| it.split_once(" SET RETENTIONS = "));
-        let Some((name, days)) = arguments.and_then(|(name, it)| Some((name, days(it)?))) else {
+        let arguments = arguments.and_then(|arguments| arguments.split_once(" SET RETENTIONS = "));
+        let Some((name, days)) =
+            arguments.and_then(|(name, retention)| Some((name, days(retention)?)))
+        else {
             return syntax_error();
         };
         let Some(database) = self.databases.get_mut(name.trim_matches('"')) else {
@@ -88,9 +90,9 @@ impl KaiwudbSim {
     pub(super) fn listed_databases(&self) -> Vec<Vec<Value>> {
         let built_in =
             BUILT_IN.map(|name| vec![json!(name), json!(format!("CREATE DATABASE {name}"))]);
-        let user_databases = self.databases.iter().map(|(name, it)| {
-            let kind = if it.is_relational { "" } else { "TS " };
-            let lifetime = match it.keep_days {
+        let user_databases = self.databases.iter().map(|(name, database)| {
+            let kind = if database.is_relational { "" } else { "TS " };
+            let lifetime = match database.keep_days {
                 0 => String::new(),
                 days => {
                     format!(" LIFETIME {} MINUTE", u64::from(days) * u64::from(MINUTES_PER_DAY))
@@ -103,7 +105,8 @@ impl KaiwudbSim {
 
     /// The zone query's result rows for the databases that have their own zone configuration.
     pub(super) fn database_zones(&self) -> Vec<Vec<Value>> {
-        let with_zone = self.databases.iter().filter_map(|(name, it)| Some((name, it.replicas?)));
+        let with_zone =
+            self.databases.iter().filter_map(|(name, database)| Some((name, database.replicas?)));
         let row = |(name, replicas): (&String, u32)| {
             self.zone(&format!("DATABASE {name}"), (u64::from(replicas), "[]"))
         };

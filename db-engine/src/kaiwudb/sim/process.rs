@@ -12,9 +12,9 @@ use crate::statement::{Answer, Statement};
 impl KaiwudbSim {
     pub(crate) fn from_first_process(
         first: &DatabaseProcess,
-        (branch, id): (KaiwudbVariant, &str),
+        (variant, id): (KaiwudbVariant, &str),
     ) -> Self {
-        Self::new(branch, id, &first.version())
+        Self::new(variant, id, &first.version())
     }
 }
 
@@ -65,8 +65,8 @@ impl Simulation for KaiwudbSim {
         self.admit_waiting(now_ms);
     }
 
-    fn answer(&mut self, asked: &str, statement: &Statement, now_ms: u64) -> Option<Answer> {
-        self.reply(asked, trimmed_text(statement), now_ms)
+    fn answer(&mut self, recipient: &str, statement: &Statement, now_ms: u64) -> Option<Answer> {
+        self.reply(recipient, trimmed_text(statement), now_ms)
     }
 
     fn load(&mut self, load: Load) -> Result<(), LoadError> {

@@ -40,7 +40,7 @@ impl KaiwudbSim {
 
     pub(super) fn max_range_size(&self) -> u64 {
         // From `pkg/config/zone.go` of ZNBase, and `SHOW ZONE CONFIGURATIONS` of the other dialects.
-        let first = if matches!(self.branch, KaiwudbVariant::Znbase | KaiwudbVariant::Bini) {
+        let first = if matches!(self.variant, KaiwudbVariant::Znbase | KaiwudbVariant::Bini) {
             64
         } else {
             512
@@ -91,7 +91,7 @@ impl KaiwudbSim {
     /// The number of ranges with too few replicas on running nodes.
     pub(super) fn under_replicated(&self) -> u64 {
         let present: u64 =
-            self.nodes.values().filter(|node| node.is_up).map(|it| it.replicas).sum();
+            self.nodes.values().filter(|node| node.is_up).map(|node| node.replicas).sum();
         let missing =
             (self.ranges * self.effective_replicas()).saturating_sub(present).min(self.ranges);
         missing.max(if self.lacks_fifth_replica() { FIVE_REPLICA_RANGES } else { 0 })
@@ -149,11 +149,15 @@ impl KaiwudbSim {
     /// replicas left to assign. Ties are broken at random, so that any two nodes share ranges, as [`Self::has_quorum`] assumes.
     pub(super) fn range_holders(&self) -> Vec<Vec<Value>> {
         let mut left: Vec<(i64, u64)> =
-            self.nodes.iter().map(|(id, it)| (*id, it.replicas)).collect();
+            self.nodes.iter().map(|(id, node)| (*id, node.replicas)).collect();
         let (mut random, mut rows) = (SplitMix(0), Vec::new());
         for range in 0..self.ranges {
             left.retain(|(_, replicas)| *replicas > 0);
-            let size = left.iter().map(|(_, it)| it).sum::<u64>().div_ceil(self.ranges - range);
+            let size = left
+                .iter()
+                .map(|(_, replicas)| replicas)
+                .sum::<u64>()
+                .div_ceil(self.ranges - range);
             left = random.sample(&left, left.len());
             left.sort_by_key(|(_, replicas)| Reverse(*replicas));
             let mut stores = Vec::new();

@@ -20,7 +20,7 @@ impl KaiwudbSim {
             // Run the statements in order, and stop at the first error.
             let mut answers = all.into_iter().map(|one| self.reply(address, one, now_ms));
             return answers
-                .find(|it| *it != Some(Answer::Accepted))
+                .find(|answer| *answer != Some(Answer::Accepted))
                 .unwrap_or(Some(Answer::Accepted));
         }
         let mut words = text.split_whitespace();
@@ -106,7 +106,7 @@ impl KaiwudbSim {
             return Answer::Accepted;
         }
         let number = clause.strip_prefix(" CONFIGURE ZONE USING num_replicas = ");
-        let number = number.and_then(|it| it.parse().ok());
+        let number = number.and_then(|number| number.parse().ok());
         let database = databases::zone_database(zone).filter(|name| *name != "system");
         if let Some((name, number)) = database.zip(number) {
             return self.replicate_database(name, number);
@@ -138,7 +138,7 @@ impl KaiwudbSim {
         let normalized = match self.setting(name) {
             Some(current) => settings::normalize(&value, &current),
             // The setting lists of the other dialects are incomplete.
-            None => (!self.branch.is_default()).then(|| settings::normalize_untyped(&value)),
+            None => (!self.variant.is_default()).then(|| settings::normalize_untyped(&value)),
         };
         match normalized {
             Some(normalized) => {

@@ -19,23 +19,23 @@ pub(super) fn table(sim: &KaiwudbSim, text: &str, now_ms: u64) -> Option<ResultT
     let mut queries = iter::once(STATUS).chain(tables.all()).chain(tables.placement);
     let show = queries.find(|show| show.text == text)?;
     let rows = match show {
-        it if it == STATUS => status(sim, now_ms),
-        it if it == tables.nodes => nodes(sim),
-        it if it == tables.cluster => vec![vec![json!(sim.cluster_id)]],
-        it if it == tables.health => {
+        _ if show == STATUS => status(sim, now_ms),
+        _ if show == tables.nodes => nodes(sim),
+        _ if show == tables.cluster => vec![vec![json!(sim.cluster_id)]],
+        _ if show == tables.health => {
             // The metrics are stale until every node has recorded them again.
             let outdated = sim.outdated(now_ms);
             let under_replicated = if outdated > 0 { 0 } else { sim.under_replicated() };
             vec![
                 [0, under_replicated, outdated, sim.stored()]
-                    .map(|it| json!(it.to_string()))
+                    .map(|number| json!(number.to_string()))
                     .into(),
             ]
         }
-        it if it == tables.zones => zones(sim),
-        it if it == tables.databases => sim.listed_databases(),
-        it if it == tables.settings => settings(sim),
-        it if it == tables.replicas => {
+        _ if show == tables.zones => zones(sim),
+        _ if show == tables.databases => sim.listed_databases(),
+        _ if show == tables.settings => settings(sim),
+        _ if show == tables.replicas => {
             let under_replicated = sim.never_replicated();
             let row = |replicas: u64, ranges: u64| {
                 vec![json!(replicas.to_string()), json!(ranges.to_string())]
@@ -45,10 +45,10 @@ pub(super) fn table(sim: &KaiwudbSim, text: &str, now_ms: u64) -> Option<ResultT
                 row(sim.effective_replicas(), sim.ranges - under_replicated),
             ]
         }
-        it if it == tables.placement[0] => {
+        _ if show == tables.placement[0] => {
             sim.nodes.keys().map(|id| vec![json!(id.to_string()); 2]).collect()
         }
-        it if it == tables.placement[1] => sim.range_holders(),
+        _ if show == tables.placement[1] => sim.range_holders(),
         // The simulator has no upgrade marks.
         _ => sim.nodes.keys().map(|id| vec![json!(id.to_string()), json!("f")]).collect(),
     };
@@ -60,7 +60,7 @@ pub(super) fn table(sim: &KaiwudbSim, text: &str, now_ms: u64) -> Option<ResultT
 pub(super) fn range_on_node(sim: &KaiwudbSim, text: &str) -> ResultTable {
     let direct = sim.dialect().direct.as_ref();
     let id = direct.and_then(|direct| text.strip_prefix(direct.tables.ranges_on_node));
-    let id = id.and_then(|it| it.trim().split(')').next()?.parse().ok());
+    let id = id.and_then(|rest| rest.trim().split(')').next()?.parse().ok());
     let node = id.and_then(|id: i64| sim.nodes.get(&id)).filter(|node| node.replicas > 0);
     let rows = node.map(|_| vec![json!("1")]).into_iter().collect();
     ResultTable { columns: vec!["range_id".to_owned()], rows }
@@ -84,7 +84,7 @@ fn nodes(sim: &KaiwudbSim) -> Vec<Vec<Value>> {
             json!(address),
             json!(format!("V{}", sim.version)),
             json!(since),
-            json!(match sim.branch {
+            json!(match sim.variant {
                 _ if sim.compute_nodes.contains(&node.address) => LOCALITY.to_owned(),
                 KaiwudbVariant::Kwdb => format!("region=NODE{id}"),
                 _ => String::new(),

@@ -37,7 +37,7 @@ impl Import for Kaiwudb {
         let program = &self.dialect.program;
         let is_program = |word: &str| word.rsplit('/').next() == program.path.rsplit('/').next();
         let repository = program.repository.rsplit('/').next().unwrap_or_default();
-        let start = container.words.iter().position(|it| it.starts_with("start"))?;
+        let start = container.words.iter().position(|word| word.starts_with("start"))?;
         let is_recognized = match start.checked_sub(1) {
             Some(before) => is_program(&container.words[before]),
             // The image's entrypoint is the program.
@@ -46,7 +46,7 @@ impl Import for Kaiwudb {
         let mut config = ForeignConfig::new(Role::Mixed, self.directories());
         config
             .understood
-            .insert(ProcessKind::Node(self.dialect.branch).address_variable().to_owned());
+            .insert(ProcessKind::Node(self.dialect.variant).address_variable().to_owned());
         is_recognized.then(|| read_options(&container.words[start..], &mut config).map(|()| config))
     }
 
@@ -70,14 +70,15 @@ fn read_options(words: &[String], config: &mut ForeignConfig) -> Result<(), Unsu
         let Some(option) = word.strip_prefix("--").or((word == "-s").then_some("store")) else {
             continue;
         };
-        let next = words.get(at + 1).map(String::as_str).filter(|it| !it.starts_with('-'));
+        let next = words.get(at + 1).map(String::as_str).filter(|word| !word.starts_with('-'));
         options.push(option.split_once('=').unwrap_or((option, next.unwrap_or_default())));
     }
-    let value = |name: &str| options.iter().find(|(it, _)| *it == name).map(|(_, value)| *value);
-    if words.first().is_none_or(|it| it != "start") {
+    let value =
+        |name: &str| options.iter().find(|(option, _)| *option == name).map(|(_, value)| *value);
+    if words.first().is_none_or(|command| command != "start") {
         return Err(Unsupported::new("it runs in single-node mode", COPY_THE_DATA));
     }
-    config.is_insecure = value("insecure").is_some_and(|it| it != "false");
+    config.is_insecure = value("insecure").is_some_and(|flag| flag != "false");
     if !config.is_insecure {
         return Err(Unsupported::new(
             "it uses certificates that tsinfra has not issued",
@@ -91,8 +92,10 @@ fn read_options(words: &[String], config: &mut ForeignConfig) -> Result<(), Unsu
         return Err(Unsupported::new("it has several stores", COPY_THE_DATA));
     }
     if let Some(store) = value("store") {
-        let path =
-            store.split(',').find_map(|it| it.strip_prefix("path=")).or(store.split(',').next());
+        let path = store
+            .split(',')
+            .find_map(|field| field.strip_prefix("path="))
+            .or(store.split(',').next());
         path.unwrap_or_default().trim_end_matches('/').clone_into(&mut config.data_dir);
     }
     value("log-dir").inspect(|dir| dir.trim_end_matches('/').clone_into(&mut config.log_dir));

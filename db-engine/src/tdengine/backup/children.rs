@@ -27,7 +27,7 @@ pub(super) fn read(
     let tags: Vec<String> = table.tags.iter().map(selected).collect();
     let from = sql::path(database, &table.name);
     let select = format!("SELECT TAGS tbname, {} FROM {from}", tags.join(", "));
-    let row_bytes = table.tags.iter().map(|it| it.bytes).sum::<usize>() + NAME_BYTES;
+    let row_bytes = table.tags.iter().map(|tag| tag.bytes).sum::<usize>() + NAME_BYTES;
     let list = PagedList { select: &select, filter: &filter, key: "tbname", row_bytes };
     let mut definitions = Vec::new();
     for page in list.pages(answers)? {
@@ -56,7 +56,7 @@ pub(super) fn read(
 
 /// Returns a condition that holds for at least the child tables that need a definition, or `None` if no table can need one.
 fn filter(table: &TaosTable, options: &ChildOptions) -> Option<String> {
-    if options.len() > MAX_NAMES || table.tags.iter().any(|it| it.kind == TaosType::Json) {
+    if options.len() > MAX_NAMES || table.tags.iter().any(|tag| tag.kind == TaosType::Json) {
         return Some("tbname IS NOT NULL".to_owned());
     }
     let condition = |tag: &TaosColumn| {
@@ -69,7 +69,7 @@ fn filter(table: &TaosTable, options: &ChildOptions) -> Option<String> {
             _ => Some(format!("{name} IS NOT NULL")),
         }
     };
-    let names: Vec<String> = options.keys().map(|it| sql::literal(it)).collect();
+    let names: Vec<String> = options.keys().map(|name| sql::literal(name)).collect();
     let named = (!names.is_empty()).then(|| format!("tbname IN ({})", names.join(", ")));
     let all: Vec<String> = table.tags.iter().filter_map(condition).chain(named).collect();
     (!all.is_empty()).then(|| all.join(" OR "))
@@ -107,7 +107,7 @@ fn literal(kind: TaosType, value: &Value) -> String {
     match (kind, value) {
         (_, Value::Null) => "NULL".to_owned(),
         (TaosType::Varbinary, Value::String(hex))
-            if hex.bytes().all(|it| it.is_ascii_hexdigit()) =>
+            if hex.bytes().all(|byte| byte.is_ascii_hexdigit()) =>
         {
             format!(r"'\x{hex}'")
         }

@@ -42,7 +42,7 @@ pub(super) fn read(
     };
     let mut all = sql::gather(user_rows.filter(|([replica], _)| !replica.is_null()).map(read_one))?;
     all.sort_by(|one, other| one.0.name.cmp(&other.0.name));
-    omitted.extend(all.iter_mut().flat_map(|it| std::mem::take(&mut it.1)));
+    omitted.extend(all.iter_mut().flat_map(|entry| std::mem::take(&mut entry.1)));
     Ok(all.into_iter().map(|(database, _)| database).collect())
 }
 
@@ -57,7 +57,7 @@ fn define(row: &Row<'_>, response: AnswerTable<'_>) -> QueryResult<DatabaseDefin
         _ => return Err(response.invalid("precision")),
     };
     // `KEEP` has one period for each storage tier. Rows expire after the last.
-    let tiers = cell("keep")?.split(',').map(|it| period("keep", it));
+    let tiers = cell("keep")?.split(',').map(|tier| period("keep", tier));
     let tiers = tiers.collect::<QueryResult<Vec<u64>>>()?;
     let keep = tiers.last().copied().unwrap_or_default();
     let restore_keep = RESTORE_KEEP_DAYS * 24 * 60;
@@ -74,8 +74,11 @@ fn define(row: &Row<'_>, response: AnswerTable<'_>) -> QueryResult<DatabaseDefin
     }
     let duration = period("duration", cell("duration")?)?;
     if duration > NEW_DURATION_MS_MAX / 60_000 {
-        let option = ["s3_keeplocal", "ss_keeplocal"].into_iter().find(|it| row.contains_key(it));
-        clauses.extend(option.map(|it| format!("{} {}m", it.to_ascii_uppercase(), 3 * duration)));
+        let option =
+            ["s3_keeplocal", "ss_keeplocal"].into_iter().find(|option| row.contains_key(option));
+        clauses.extend(
+            option.map(|option| format!("{} {}m", option.to_ascii_uppercase(), 3 * duration)),
+        );
     }
 
     let statement = |key, stage, start, end: String| {
@@ -86,7 +89,7 @@ fn define(row: &Row<'_>, response: AnswerTable<'_>) -> QueryResult<DatabaseDefin
         vec![statement("database", RestoreStage::BeforeRows, create, clauses.join(" "))];
     // Every other database has this key, so a restore never changes the `KEEP` of a database that it has not created.
     if keep != restore_keep {
-        let tiers: Vec<String> = tiers.iter().map(|it| format!("{it}m")).collect();
+        let tiers: Vec<String> = tiers.iter().map(|minutes| format!("{minutes}m")).collect();
         let clause = format!("KEEP {}", tiers.join(","));
         definitions.push(statement("keep", RestoreStage::Last, "ALTER DATABASE ", clause));
     }
@@ -103,13 +106,13 @@ fn define(row: &Row<'_>, response: AnswerTable<'_>) -> QueryResult<DatabaseDefin
 fn minutes(text: &str) -> Option<u64> {
     let units = [('d', DAY_MS / 60_000), ('h', 60), ('m', 1)];
     let (number, unit) =
-        units.into_iter().find_map(|(it, unit)| Some((text.strip_suffix(it)?, unit)))?;
+        units.into_iter().find_map(|(suffix, unit)| Some((text.strip_suffix(suffix)?, unit)))?;
     Some(u64::from(number.parse::<u32>().ok()?) * unit)
 }
 
 fn omitted_options(database: &str, row: &Row<'_>) -> Vec<String> {
     let database = sql::identifier(database);
-    let differs = |name: &str, usual: &str| row.get(name).filter(|it| *it != usual);
+    let differs = |name: &str, usual: &str| row.get(name).filter(|actual| *actual != usual);
     let replicas = differs("replica", "1").map(|count| {
         format!("`REPLICA {count}` of database {database} (a restore creates 1 replica, unless the stack sets `replica`)")
     });

@@ -45,8 +45,8 @@ pub(super) fn time_bounds(
             "SELECT MIN(CAST({time} AS BIGINT)) AS oldest, MAX(CAST({time} AS BIGINT)) AS newest FROM {from}"
         )))?;
         let times = response.values(["oldest", "newest"])?.concat();
-        let times = times.into_iter().filter(|it| !it.is_null());
-        times.map(|it| it.as_i64().ok_or_else(|| response.invalid("oldest"))).collect()
+        let times = times.into_iter().filter(|time| !time.is_null());
+        times.map(|time| time.as_i64().ok_or_else(|| response.invalid("oldest"))).collect()
     };
     let times: Vec<Vec<i64>> = sql::gather(schema::tables(database).iter().map(bounds))?;
     let (first, last) = (times.iter().flatten().min(), times.iter().flatten().max());
@@ -64,7 +64,7 @@ pub(super) fn fingerprint(
     for table in schema::tables(database) {
         let source =
             format!("{} WHERE {}", sql::path(&database.name, &table.name), table.filter(range));
-        let fields = table.fields().map(|it| (it.quoted(), sums(it, &table)));
+        let fields = table.fields().map(|field| (field.quoted(), sums(field, &table)));
         let child_names =
             (!table.tags.is_empty()).then(|| ("tbname".to_owned(), vec![hash("tbname")]));
         let fields: Vec<_> = fields.chain(child_names).collect();
@@ -84,10 +84,11 @@ fn digests(
     let mut selected = Vec::new();
     for (name, sums) in fields {
         selected.push(format!("COUNT({name})"));
-        selected.extend(
-            sums.iter()
-                .map(|(DigestSum::Exact(it) | DigestSum::Magnitude(it))| format!("SUM({it})")),
-        );
+        selected.extend(sums.iter().map(
+            |(DigestSum::Exact(expression) | DigestSum::Magnitude(expression))| {
+                format!("SUM({expression})")
+            },
+        ));
     }
     let response =
         answers.table(&Statement::read(format!("SELECT {} FROM {source}", selected.join(", "))))?;
@@ -109,9 +110,9 @@ fn digests(
 
 fn reduce(sum: &DigestSum, cell: &Value) -> Option<f64> {
     match sum {
-        DigestSum::Exact(_) => cell.as_i64().map(|it| it.rem_euclid(MODULUS) as f64),
-        DigestSum::Magnitude(_) => aggregate(cell).map(|it| {
-            if it > MAX_LINEAR { MAX_LINEAR * (1.0 + (it / MAX_LINEAR).ln()) } else { it }
+        DigestSum::Exact(_) => cell.as_i64().map(|total| total.rem_euclid(MODULUS) as f64),
+        DigestSum::Magnitude(_) => aggregate(cell).map(|total| {
+            if total > MAX_LINEAR { MAX_LINEAR * (1.0 + (total / MAX_LINEAR).ln()) } else { total }
         }),
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn read(answers: &Answers, omitted: &mut Vec<String>) -> QueryResult<
     let queries = QUERIES.map(Statement::read);
     answers.require(queries.clone())?;
     let [users, topics, privileges, streams, functions] =
-        queries.each_ref().map(|it| answers.table(it));
+        queries.each_ref().map(|query| answers.table(query));
     let (mut definitions, users) = (Vec::new(), users?);
 
     // Older releases lack `createdb`.
@@ -38,7 +38,8 @@ pub(super) fn read(answers: &Answers, omitted: &mut Vec<String>) -> QueryResult<
     let mut restored_topics = BTreeSet::new();
     for [name, text] in sorted(topics?.texts(["topic_name", "sql"])?) {
         let lowercase = text.to_lowercase();
-        let calls_function = functions.iter().any(|[it]| lowercase.contains(&it.to_lowercase()));
+        let calls_function =
+            functions.iter().any(|[function]| lowercase.contains(&function.to_lowercase()));
         if text.len() < TRUNCATED_BYTES && names_its_database(&lowercase) && !calls_function {
             definitions.push(Definition::new(format!("topic/{name}"), RestoreStage::Last, text));
             restored_topics.insert(name);
@@ -80,9 +81,10 @@ fn user(name: &str, is_enabled: bool, has_sysinfo: bool, can_create: bool) -> Ve
     let create = Definition::new(&key, stage, format!("CREATE USER {name} PASS '"))
         .then(DefinitionPart::Password, format!("' SYSINFO {}", u8::from(has_sysinfo)));
     let changes = [(!is_enabled, "ENABLE 0"), (can_create, "CREATEDB 1")];
-    let alter =
-        |(_, it)| Definition::new(format!("{key}/{it}"), stage, format!("ALTER USER {name} {it}"));
-    [create].into_iter().chain(changes.into_iter().filter(|it| it.0).map(alter)).collect()
+    let alter = |(_, clause)| {
+        Definition::new(format!("{key}/{clause}"), stage, format!("ALTER USER {name} {clause}"))
+    };
+    [create].into_iter().chain(changes.into_iter().filter(|change| change.0).map(alter)).collect()
 }
 
 /// False if a topic's statement relies on an earlier `USE`, which the REST API cannot repeat.

@@ -64,9 +64,9 @@ impl TaosColumn {
     /// Parses `NAME TYPE OPTIONS`.
     fn parse(text: &str) -> Option<Self> {
         let (name, rest) = split_identifier(text.trim_start())?;
-        let mut words = rest.split([' ', '(', ')']).filter(|it| !it.is_empty());
+        let mut words = rest.split([' ', '(', ')']).filter(|word| !word.is_empty());
         let word = words.next()?;
-        let length = words.next().and_then(|it| it.parse::<u16>().ok()).map(usize::from);
+        let length = words.next().and_then(|length| length.parse::<u16>().ok()).map(usize::from);
         let (kind, bytes) = match word {
             "BOOL" => (TaosType::Bool, NUMBER_BYTES),
             "INT" if !rest.contains("UNSIGNED") => (TaosType::Int, NUMBER_BYTES),
@@ -115,7 +115,7 @@ impl TaosTable {
 
     /// True if the rows are exported as CSV, because taosdump fails on DECIMAL.
     pub(super) fn needs_csv(&self) -> bool {
-        self.fields().any(|it| it.kind == TaosType::Decimal)
+        self.fields().any(|field| field.kind == TaosType::Decimal)
     }
 
     pub(super) fn filter(&self, TimeRange { start, end }: TimeRange) -> String {
@@ -130,7 +130,8 @@ pub(super) fn tables(database: &DatabaseDefinition) -> Vec<TaosTable> {
         DefinitionPart::Text(text) => Some(TaosTable::parse(text.strip_prefix('.')?)?.0),
         DefinitionPart::Database | DefinitionPart::Password => None,
     };
-    let all = database.definitions.iter().filter(|it| it.key.starts_with(KEY_PREFIX));
+    let all =
+        database.definitions.iter().filter(|definition| definition.key.starts_with(KEY_PREFIX));
     all.filter_map(parse).collect()
 }
 

@@ -30,8 +30,10 @@ pub(super) fn literal(text: &str) -> String {
 pub(super) fn comment_option(comment: &str) -> String {
     let fits = |quote: &char| {
         let mut chars = comment.chars();
-        while let Some(it) = chars.next() {
-            if it == '\\' && chars.next().is_none() || it == *quote && chars.next() != Some(it) {
+        while let Some(next) = chars.next() {
+            if next == '\\' && chars.next().is_none()
+                || next == *quote && chars.next() != Some(next)
+            {
                 return false;
             }
         }
@@ -63,7 +65,7 @@ impl PagedList<'_> {
     /// Returns the query for the rows that follow the key `after`.
     pub(super) fn page(&self, after: Option<&str>) -> Statement {
         let (Self { select, filter, key, .. }, limit) = (self, self.page_rows());
-        let after = after.map(|it| format!(" AND {key} > {}", literal(it))).unwrap_or_default();
+        let after = after.map(|last| format!(" AND {key} > {}", literal(last))).unwrap_or_default();
         Statement::read(format!("{select} WHERE ({filter}){after} ORDER BY {key} LIMIT {limit}"))
     }
 
@@ -76,8 +78,10 @@ impl PagedList<'_> {
             if page.table.rows.len() < self.page_rows() {
                 return Ok(pages);
             }
-            let last = page.values([self.key])?.last().and_then(|[it]| it.as_str());
-            keys.push(last.filter(|it| !keys.contains(it)).ok_or_else(|| page.invalid(self.key))?);
+            let last = page.values([self.key])?.last().and_then(|[cell]| cell.as_str());
+            keys.push(
+                last.filter(|key| !keys.contains(key)).ok_or_else(|| page.invalid(self.key))?,
+            );
         }
     }
 

@@ -47,9 +47,9 @@ pub(super) fn read(
     }
     database.definitions.extend(indexes(name, &tables, answers)?);
     let virtual_tables = listing.virtual_tables.iter();
-    omitted.extend(virtual_tables.map(|it| format!("virtual table {}", sql::path(name, it))));
+    omitted.extend(virtual_tables.map(|table| format!("virtual table {}", sql::path(name, table))));
     let shape = |(name, time_column)| TableShape { name, time_column, columns: Vec::new() };
-    let stored = tables.into_iter().map(|it| (it.name, Some(it.time)));
+    let stored = tables.into_iter().map(|table| (table.name, Some(table.time)));
     let all = stored.chain(listing.virtual_tables.into_iter().map(|name| (name, None)));
     database.tables = all.map(shape).collect();
     Ok(omitted)
@@ -76,9 +76,9 @@ fn list(database: &str, answers: &Answers) -> QueryResult<TableListing> {
             page.texts(["stable_name", "table_comment"])?.into_iter().enumerate()
         {
             if flags.get(at).is_some_and(|[flag]| flag == "true") {
-                listing.virtual_tables.push(name)
+                listing.virtual_tables.push(name);
             } else {
-                drop(listing.comments.insert(name, comment))
+                listing.comments.insert(name, comment);
             }
         }
     }
@@ -108,13 +108,14 @@ fn describe(
     let response = answers.table(&query)?;
     let parse = || {
         let statement = response.table.rows.first()?.get(1)?.as_str()?;
-        let text =
-            ["CREATE TABLE ", "CREATE STABLE "].iter().find_map(|it| statement.strip_prefix(it))?;
+        let text = ["CREATE TABLE ", "CREATE STABLE "]
+            .iter()
+            .find_map(|start| statement.strip_prefix(start))?;
         let (table, options) = TaosTable::parse(text).filter(|(table, _)| table.name == name)?;
         let columns = text.strip_suffix(options)?;
         // TDengine writes the comment between single quotes, even if the comment contains one.
         let others = options.strip_prefix(&format!(" COMMENT '{comment}'")).unwrap_or(options);
-        let others = Some(others).filter(|it| !it.starts_with(" COMMENT"))?;
+        let others = Some(others).filter(|options| !options.starts_with(" COMMENT"))?;
         let definition =
             table.definition(&[columns, &sql::comment_option(comment), others].concat());
         Some((table, definition))
@@ -126,12 +127,12 @@ fn describe(
 fn rounded_values(database: &str, table: &TaosTable) -> Vec<String> {
     let path = sql::path(database, &table.name);
     let mut rounded = Vec::new();
-    if table.needs_csv() && table.columns.iter().any(|it| it.kind == TaosType::Double) {
+    if table.needs_csv() && table.columns.iter().any(|column| column.kind == TaosType::Double) {
         rounded.push(format!(
             "the 17th significant digit of DOUBLE values in {path}, which has a DECIMAL column"
         ));
     }
-    if table.tags.iter().any(|it| it.kind == TaosType::Geometry) {
+    if table.tags.iter().any(|tag| tag.kind == TaosType::Geometry) {
         rounded.push(format!("digits after the 6th decimal place of GEOMETRY tags in {path}"));
     }
     rounded
@@ -150,10 +151,10 @@ fn indexes(
         row_bytes: 3 * NAME_BYTES,
     };
     let first_tags: BTreeMap<&String, &String> =
-        tables.iter().filter_map(|it| Some((&it.name, &it.tags.first()?.name))).collect();
+        tables.iter().filter_map(|table| Some((&table.name, &table.tags.first()?.name))).collect();
     let define = |[index, table, tag]: [String; 3]| {
         first_tags.get(&table).filter(|first| ***first != tag)?;
-        let [index, table, tag] = [index, table, tag].map(|it| sql::identifier(&it));
+        let [index, table, tag] = [index, table, tag].map(|name| sql::identifier(&name));
         let (key, start) = (format!("index/{table}.{tag}"), format!("CREATE INDEX {index} ON "));
         let definition = Definition::new(key, RestoreStage::AfterRows, start);
         Some(definition.then(DefinitionPart::Database, format!(".{table} ({tag})")))

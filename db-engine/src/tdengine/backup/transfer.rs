@@ -18,8 +18,9 @@ pub(super) fn check(database: &DatabaseDefinition) -> Result<(), String> {
     let tables = schema::tables(database);
     let lists_tables = listed_tables(database, &tables).is_some();
     for table in &tables {
-        let has = |kind| table.fields().any(|it| it.kind == kind);
-        let problem = if !is_safe(&table.name) || !table.fields().all(|it| is_safe(&it.name)) {
+        let has = |kind| table.fields().any(|field| field.kind == kind);
+        let problem = if !is_safe(&table.name) || !table.fields().all(|field| is_safe(&field.name))
+        {
             "has a backtick, a backslash, `>>` or a control character in its name or in a column name"
         } else if has(TaosType::Unknown) {
             "has a column whose type tsinfra cannot back up"
@@ -44,7 +45,7 @@ fn is_safe(name: &str) -> bool {
 pub(super) fn export(unit: &ExportUnit, database: Option<&DatabaseDefinition>) -> Instruction {
     let tables = database.map(schema::tables).unwrap_or_default();
     let mut arguments = vec![unit.directory.clone(), unit.database.clone()];
-    match database.and_then(|it| listed_tables(it, &tables)) {
+    match database.and_then(|database| listed_tables(database, &tables)) {
         Some(names) => arguments.extend([names.len().to_string()].into_iter().chain(names)),
         None => arguments.push("all".to_owned()),
     }
@@ -60,7 +61,7 @@ pub(super) fn import(unit: &ExportUnit, target: &str) -> Instruction {
 /// Returns the tables for taosdump, or `None` if taosdump can export the whole database.
 fn listed_tables(database: &DatabaseDefinition, tables: &[TaosTable]) -> Option<Vec<String>> {
     let names: Vec<String> =
-        tables.iter().filter(|it| !it.needs_csv()).map(|it| it.name.clone()).collect();
+        tables.iter().filter(|table| !table.needs_csv()).map(|table| table.name.clone()).collect();
     // The shapes also include the virtual tables, which taosdump would export as copies of their rows.
     (names.len() < database.tables.len()).then_some(names)
 }
@@ -91,7 +92,11 @@ fn csv_files(table: &TaosTable) -> Vec<[String; 5]> {
     if tests.is_empty() {
         return Vec::new();
     }
-    let columns = table.columns.iter().filter(|it| it.is_key || lost_value(it).is_some()).collect();
+    let columns = table
+        .columns
+        .iter()
+        .filter(|column| column.is_key || lost_value(column).is_some())
+        .collect();
     vec![file("rows", columns, format!("WHERE {}", tests.join(" OR ")))]
 }
 

@@ -110,7 +110,7 @@ fn place_vgroups(cluster: &mut TdengineCluster, observed: &Topology) {
     };
     let mut known: BTreeMap<i64, Vec<i64>> = observed.groups.iter().filter_map(ids).collect();
     let mut unassigned: BTreeMap<i64, u64> =
-        observed.members.values().map(|it| (it.id, it.regions)).collect();
+        observed.members.values().map(|member| (member.id, member.regions)).collect();
     for dnode in known.values().flatten() {
         unassigned.entry(*dnode).and_modify(|count| *count = count.saturating_sub(1));
     }
@@ -129,9 +129,9 @@ fn place_vgroups(cluster: &mut TdengineCluster, observed: &Topology) {
         };
         let row = TdengineDatabase { created_ms: 0, replicas, keep_days, wal };
         cluster.databases.insert(name.clone(), row);
-        cluster
-            .options
-            .extend(observed.database_options.get(name).map(|it| (name.clone(), it.clone())));
+        cluster.options.extend(
+            observed.database_options.get(name).map(|options| (name.clone(), options.clone())),
+        );
         for _ in 0..database.groups {
             let fits =
                 |(_, dnodes): &(&i64, &Vec<i64>)| u32::try_from(dnodes.len()) == Ok(replicas);
@@ -166,7 +166,7 @@ fn take_vnodes(unassigned: &mut BTreeSet<(u64, i64)>, replicas: u32) -> Vec<i64>
 }
 
 fn restart_operations(cluster: &mut TdengineCluster, observed: &Topology, now_ms: u64) {
-    let leaving = observed.members.values().filter(|it| it.state == MemberState::Leaving);
+    let leaving = observed.members.values().filter(|member| member.state == MemberState::Leaving);
     for TopologyMember { id, .. } in leaving {
         if cluster.change(TdengineChange::DropDnode(*id, DropMode::Drain), now_ms).is_err() {
             // The real cluster accepted the removal, so force it even if the invented state refuses.

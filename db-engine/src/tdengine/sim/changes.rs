@@ -82,7 +82,7 @@ impl TdengineCluster {
                 Ok(())
             }
             TdengineChange::Setting(name, value) => {
-                let known = globals::all().find(|(it, ..)| it.eq_ignore_ascii_case(&name));
+                let known = globals::all().find(|(known, ..)| known.eq_ignore_ascii_case(&name));
                 let known = known.filter(|(_, effect, _)| effect.is_alterable());
                 let (name, _, default) = known.ok_or(TdengineError::InvalidSetting)?;
                 self.settings.insert(name.to_owned(), globals::display_value(&value, default));
@@ -90,7 +90,7 @@ impl TdengineCluster {
             }
             TdengineChange::Password(user, password) => self.set_password(&user, password),
             TdengineChange::KillTransaction(id) => {
-                let found = self.transactions.get(&id).filter(|it| !it.ended);
+                let found = self.transactions.get(&id).filter(|transaction| !transaction.ended);
                 // No simulated transaction can be killed.
                 Err(found.map_or(TdengineError::NoTransaction, |_| TdengineError::NotKillable))
             }
@@ -256,8 +256,10 @@ impl TdengineCluster {
         if wanted.len() != holdings.len() || wanted.iter().enumerate().any(is_duplicate) {
             return Err(TdengineError::InvalidReplica);
         }
-        let new: Vec<i64> = wanted.iter().copied().filter(|it| !holdings.contains(it)).collect();
-        let old: Vec<i64> = holdings.iter().copied().filter(|it| !wanted.contains(it)).collect();
+        let new: Vec<i64> =
+            wanted.iter().copied().filter(|dnode| !holdings.contains(dnode)).collect();
+        let old: Vec<i64> =
+            holdings.iter().copied().filter(|dnode| !wanted.contains(dnode)).collect();
         for dnode in new.iter().chain(&old) {
             if !self.is_online(self.active_dnode(*dnode)?, now_ms) {
                 return Err(TdengineError::OfflineDnode);
@@ -315,7 +317,7 @@ impl TdengineCluster {
         let mut moved: Vec<i64> = Vec::new();
         while let Some((from, to)) = allocator.imbalanced_pair() {
             let fits = |(id, vgroup): &(&i64, &Vgroup)| {
-                let holds = |dnode| vgroup.holders().any(|it| it == dnode);
+                let holds = |dnode| vgroup.holders().any(|holder| holder == dnode);
                 !moved.contains(*id) && holds(from) && !holds(to)
             };
             let Some((&vgroup, found)) = self.vgroups.iter().find(fits) else { break };

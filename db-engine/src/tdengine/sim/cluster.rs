@@ -161,7 +161,8 @@ impl TdengineCluster {
     ) {
         let Some(dnode) = self.dnodes.get_mut(&id) else { return };
         dnode.start(generation, support_vnodes, now_ms);
-        let is_awaited = self.transactions.values().any(|it| it.stalled_ms.is_some());
+        let is_awaited =
+            self.transactions.values().any(|transaction| transaction.stalled_ms.is_some());
         if is_awaited || self.mnodes.contains_key(&id) {
             self.events.insert((now_ms + JOIN_MS, ClusterEvent::Mnodes));
         }

@@ -59,7 +59,7 @@ impl Dnode {
     }
 
     pub(super) fn is_on(&self, address: &str) -> bool {
-        self.endpoint.strip_suffix(PORT).is_some_and(|it| it.strip_suffix(':') == Some(address))
+        self.endpoint.strip_suffix(PORT).is_some_and(|host| host.strip_suffix(':') == Some(address))
     }
 
     /// Records that the process started on the given data directory `generation`.

@@ -51,9 +51,9 @@ impl TdengineSim {
         let found = replicas.iter().copied().find_map(placed).filter(|_| load.databases > 0);
         let (replicas, placed) = found.ok_or(LoadError::NoCapacity)?;
         let created_ms = cluster.bootstrapped_ms;
-        let databases = (0..load.databases).map(|it| {
+        let databases = (0..load.databases).map(|index| {
             (
-                name(it),
+                name(index),
                 TdengineDatabase {
                     created_ms,
                     replicas,

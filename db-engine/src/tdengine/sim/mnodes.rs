@@ -59,8 +59,8 @@ impl TdengineCluster {
     }
 
     pub(super) fn other_mnode_endpoints(&self, id: i64) -> impl Iterator<Item = &str> {
-        let others = self.mnodes.keys().filter(move |it| **it != id);
-        others.filter_map(|it| Some(&*self.dnodes.get(it)?.endpoint))
+        let others = self.mnodes.keys().filter(move |other| **other != id);
+        others.filter_map(|other| Some(&*self.dnodes.get(other)?.endpoint))
     }
 
     /// Returns whether the mnodes have the leader and the quorum that a change requires.
@@ -69,7 +69,8 @@ impl TdengineCluster {
     }
 
     fn has_quorum(&self) -> bool {
-        let voters = self.mnodes.values().filter(|it| it.stage != MnodeStage::Creating).count();
+        let voters =
+            self.mnodes.values().filter(|mnode| mnode.stage != MnodeStage::Creating).count();
         self.running_voters().count() * 2 > voters
     }
 

@@ -32,7 +32,10 @@ impl TdengineSim {
             seed: strip_port(first.value("TAOS_FIRST_EP")).to_owned(),
         };
         let setting = |(name, _, default): (&str, _, &str)| {
-            let value = first.env.get(&env_name(name)).map_or(default, |it| globals::normalize(it));
+            let value = first
+                .env
+                .get(&env_name(name))
+                .map_or(default, |declared| globals::normalize(declared));
             (name.to_owned(), globals::display_value(value, default))
         };
         Self { seed_settings: globals::all().map(setting).collect(), ..Self::new(bootstrap) }

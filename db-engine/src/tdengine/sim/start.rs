@@ -38,7 +38,9 @@ impl TdengineSim {
         }
         let Some(host) = self.hosts.get_mut(address) else { return };
         match host.taosd_ms.map(|since| since + CHECK_MS) {
-            Some(at) if at > now_ms => drop(self.entrypoint_polls.insert((at, address.to_owned()))),
+            Some(at) if at > now_ms => {
+                self.entrypoint_polls.insert((at, address.to_owned()));
+            }
             _ => host.adapter_ms = Some(now_ms),
         }
     }

@@ -88,13 +88,13 @@ fn change(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
         "KILL",
     ];
     match tokens.one_of(&FIRST_KEYWORDS)? {
-        "CREATE" => create(tokens),
-        "DROP" => drop(tokens),
+        "CREATE" => parse_create(tokens),
+        "DROP" => parse_drop(tokens),
         "ALTER" if tokens.accept("USER") => {
             let user = tokens.name()?;
             tokens.expect(&["PASS"])?;
             let quoted = tokens.take()?;
-            let password = quoted.strip_prefix('\'').and_then(|it| it.strip_suffix('\''));
+            let password = quoted.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
             let password = password.ok_or_else(|| syntax_error(quoted))?;
             Ok(TdengineChange::Password(user, password.to_owned()))
         }
@@ -160,7 +160,7 @@ fn change(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
     }
 }
 
-fn create(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
+fn parse_create(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
     match tokens.one_of(&["DNODE", "MNODE", "QNODE", "DATABASE"])? {
         "DNODE" => Ok(TdengineChange::CreateDnode(tokens.endpoint()?)),
         "DATABASE" => {
@@ -210,21 +210,19 @@ fn create(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
     }
 }
 
-fn drop(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
+fn parse_drop(tokens: &mut Tokens) -> Result<TdengineChange, Answer> {
     match tokens.one_of(&["DNODE", "MNODE", "QNODE", "DATABASE"])? {
         "DNODE" => {
             // An endpoint also parses, but never matches a dnode (recorded).
             let id = tokens.take()?.parse().unwrap_or(-1);
-            let is_forced = tokens.accept("FORCE");
-            let is_unsafe = !is_forced && tokens.accept("UNSAFE");
-            Ok(TdengineChange::DropDnode(
-                id,
-                match (is_forced, is_unsafe) {
-                    (true, _) => DropMode::Force,
-                    (_, true) => DropMode::Unsafe,
-                    _ => DropMode::Drain,
-                },
-            ))
+            let mode = if tokens.accept("FORCE") {
+                DropMode::Force
+            } else if tokens.accept("UNSAFE") {
+                DropMode::Unsafe
+            } else {
+                DropMode::Drain
+            };
+            Ok(TdengineChange::DropDnode(id, mode))
         }
         "DATABASE" => {
             let is_conditional = tokens.accept("IF");

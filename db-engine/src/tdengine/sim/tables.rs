@@ -133,11 +133,12 @@ fn databases(_: &TdengineBootstrap, cluster: &TdengineCluster, _: u64) -> Vec<Td
         }
         row
     });
-    let others = cluster.databases.iter().map(|(name, it)| database(cluster, name, *it));
+    let others =
+        cluster.databases.iter().map(|(name, database)| database_row(cluster, name, *database));
     system.into_iter().chain(others).collect()
 }
 
-fn database(cluster: &TdengineCluster, name: &str, it: TdengineDatabase) -> TdengineRow {
+fn database_row(cluster: &TdengineCluster, name: &str, database: TdengineDatabase) -> TdengineRow {
     let in_database = |vgroup: &&Vgroup| vgroup.database == name;
     let vgroups = cluster.vgroups.values().filter(in_database);
     let is_new = |transaction: &super::transactions::Transaction| {
@@ -152,13 +153,13 @@ fn database(cluster: &TdengineCluster, name: &str, it: TdengineDatabase) -> Tden
     };
     let head = json!([
         name,
-        format_timestamp(it.created_ms),
+        format_timestamp(database.created_ms),
         vgroups.count(),
         0,
-        it.replicas,
+        database.replicas,
         "on",
         "10d",
-        format!("{0}d,{0}d,{0}d", it.keep_days),
+        format!("{0}d,{0}d,{0}d", database.keep_days),
         256,
         4,
         256,
@@ -173,8 +174,8 @@ fn database(cluster: &TdengineCluster, name: &str, it: TdengineDatabase) -> Tden
         false,
         "none",
         1,
-        it.wal.level,
-        it.wal.fsync_period_ms,
+        database.wal.level,
+        database.wal.fsync_period_ms,
         3600,
         0,
         2,
@@ -287,7 +288,7 @@ fn variables(_: &TdengineBootstrap, cluster: &TdengineCluster, _: u64) -> Vec<Td
     let mut all = globals::defaults();
     all.extend(cluster.settings.clone());
     let row = |(name, value): (&String, &String)| {
-        [name.as_str(), value, "server", "global", ""].map(|it| json!(it)).into()
+        [name.as_str(), value, "server", "global", ""].map(|text| json!(text)).into()
     };
     all.iter().map(row).collect()
 }

@@ -61,7 +61,7 @@ pub(super) struct TransactionDraft {
     database: String,
     is_global: bool,
     steps: Vec<(u64, TransactionStep)>,
-    require_dnodes: Vec<(i64, u32)>,
+    required_dnodes: Vec<(i64, u32)>,
     ends_ms: u64,
 }
 
@@ -70,14 +70,7 @@ impl TransactionDraft {
     pub(super) fn global(oper: &str) -> Self {
         let (steps, required_dnodes) = (Vec::new(), Vec::new());
         let oper = oper.to_owned();
-        Self {
-            oper,
-            database: String::new(),
-            is_global: true,
-            steps,
-            require_dnodes: required_dnodes,
-            ends_ms: 0,
-        }
+        Self { oper, database: String::new(), is_global: true, steps, required_dnodes, ends_ms: 0 }
     }
 
     /// Creates a transaction that conflicts with other transactions on its database.
@@ -115,7 +108,7 @@ impl TransactionDraft {
 
     /// Adds dnodes that must be running for the transaction to proceed, each with its data directory generation.
     pub(super) fn require_dnodes(&mut self, dnodes: impl IntoIterator<Item = (i64, u32)>) {
-        self.require_dnodes.extend(dnodes);
+        self.required_dnodes.extend(dnodes);
     }
 
     pub(super) fn ends_ms(&self) -> u64 {
@@ -125,7 +118,7 @@ impl TransactionDraft {
 
 impl TdengineCluster {
     pub(super) fn check_conflicts(&self, draft: &TransactionDraft) -> Result<(), TdengineError> {
-        let mut others = self.transactions.values().filter(|it| !it.ended);
+        let mut others = self.transactions.values().filter(|transaction| !transaction.ended);
         let conflicts = |other: &Transaction| {
             draft.is_global || other.is_global || other.database == draft.database
         };
@@ -134,14 +127,8 @@ impl TdengineCluster {
 
     /// Starts a transaction, and runs the steps that are due immediately.
     pub(super) fn begin(&mut self, draft: TransactionDraft, now_ms: u64) {
-        let TransactionDraft {
-            oper,
-            database,
-            is_global,
-            mut steps,
-            require_dnodes: mut required_dnodes,
-            ends_ms,
-        } = draft;
+        let TransactionDraft { oper, database, is_global, mut steps, mut required_dnodes, ends_ms } =
+            draft;
         steps.push((ends_ms, TransactionStep::End));
         steps.sort_by_key(|(at, _)| *at);
         required_dnodes.sort_unstable();
@@ -197,9 +184,12 @@ impl TdengineCluster {
     }
 
     pub(super) fn resume_stalled(&mut self, now_ms: u64) {
-        let resumable = self.transactions.iter().filter(|(_, it)| it.stalled_ms.is_some());
-        let resumable: Vec<i64> =
-            resumable.filter(|(_, it)| self.can_proceed(it)).map(|(id, _)| *id).collect();
+        let resumable =
+            self.transactions.iter().filter(|(_, transaction)| transaction.stalled_ms.is_some());
+        let resumable: Vec<i64> = resumable
+            .filter(|(_, transaction)| self.can_proceed(transaction))
+            .map(|(id, _)| *id)
+            .collect();
         for id in resumable {
             if let Some(transaction) = self.transactions.get_mut(&id) {
                 let waited =
@@ -219,7 +209,7 @@ impl TdengineCluster {
                 let generation = self.dnodes.get(&id).map_or(0, |dnode| dnode.generation);
                 let stage = MnodeStage::Creating;
                 let mnode = Mnode { created_ms: now_ms, role_ms: now_ms, generation, stage };
-                let followers = self.mnodes.keys().filter(|it| self.leader != Some(**it));
+                let followers = self.mnodes.keys().filter(|mnode| self.leader != Some(**mnode));
                 self.without_heartbeats.extend(followers);
                 self.mnodes.insert(id, mnode);
             }

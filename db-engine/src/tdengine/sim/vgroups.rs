@@ -104,7 +104,7 @@ impl TdengineCluster {
     fn candidate(&self, vgroup: &Vgroup, avoid: i64) -> Option<i64> {
         let voters = vgroup.vnodes.iter().filter(|vnode| vnode.is_voter());
         let live: Vec<i64> =
-            voters.clone().filter(|it| self.is_live(it)).map(|it| it.dnode).collect();
+            voters.clone().filter(|vnode| self.is_live(vnode)).map(|vnode| vnode.dnode).collect();
         let found = live.iter().find(|dnode| **dnode != avoid).or(live.first());
         found.filter(|_| live.len() * 2 > voters.count()).copied()
     }
@@ -172,9 +172,11 @@ impl TdengineCluster {
 
     /// Elects a leader in each vgroup that has lost its leader and has a quorum.
     pub(super) fn elect_vgroup_leaders(&mut self) {
-        let is_moving = self.transactions.values().any(|it| !it.ended);
+        let is_moving = self.transactions.values().any(|transaction| !transaction.ended);
         let needs_leader = |vgroup: &Vgroup| match vgroup.leader {
-            Some(leader) => !vgroup.vnodes.iter().any(|it| it.dnode == leader && self.is_live(it)),
+            Some(leader) => {
+                !vgroup.vnodes.iter().any(|vnode| vnode.dnode == leader && self.is_live(vnode))
+            }
             None => !is_moving,
         };
         let leaderless = self.vgroups.iter().filter(|(_, vgroup)| needs_leader(vgroup));

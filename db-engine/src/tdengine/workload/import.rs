@@ -24,7 +24,7 @@ impl Import for Tdengine {
         let program = container.words.first().unwrap_or(&container.image);
         let is_other = OTHER_PROGRAMS
             .iter()
-            .any(|it| program.rsplit('/').next().is_some_and(|name| name.contains(it)));
+            .any(|other| program.rsplit('/').next().is_some_and(|name| name.contains(other)));
         if is_other || !container.has_engine_image && !container.env.contains_key("TAOS_FQDN") {
             return None;
         }
@@ -40,8 +40,9 @@ impl Import for Tdengine {
         }
         let has_tiers = entries.iter().filter(|(name, _)| *name == "dataDir").count() > 1;
         for (variable, value) in &container.env {
-            if let Some(name) =
-                variable.strip_prefix("TAOS_").and_then(|it| setting_named(&it.replace('_', "")))
+            if let Some(name) = variable
+                .strip_prefix("TAOS_")
+                .and_then(|suffix| setting_named(&suffix.replace('_', "")))
             {
                 entries.push((name, value));
                 config.understood.insert(variable.clone());
@@ -70,7 +71,7 @@ fn read_settings(
 ) -> Result<(), Unsupported> {
     check_fixed_port("serverPort", settings.get("serverPort").copied(), SERVER_PORT)?;
     // The directory can be followed by its tier level and a primary flag.
-    let mut words = settings.get("dataDir").into_iter().flat_map(|it| it.split_whitespace());
+    let mut words = settings.get("dataDir").into_iter().flat_map(|entry| entry.split_whitespace());
     words.next().inspect(|dir| dir.trim_end_matches('/').clone_into(&mut config.data_dir));
     if has_tiers || words.next().is_some_and(|level| level != "0") {
         return Err(Unsupported::new(
@@ -83,7 +84,7 @@ fn read_settings(
         config.role = Role::Compute;
         settings.remove(SUPPORT_VNODES);
     }
-    settings.retain(|name, _| !RESERVED.iter().any(|(it, _)| it == name));
+    settings.retain(|name, _| !RESERVED.iter().any(|(reserved, _)| reserved == name));
     config.settings =
         settings.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     Ok(())
@@ -91,5 +92,9 @@ fn read_settings(
 
 /// Returns the documented spelling of a setting. taosd ignores case.
 fn setting_named(name: &str) -> Option<&'static str> {
-    RESERVED.iter().map(|(it, _)| *it).chain(KNOWN.lines()).find(|it| it.eq_ignore_ascii_case(name))
+    RESERVED
+        .iter()
+        .map(|(reserved, _)| *reserved)
+        .chain(KNOWN.lines())
+        .find(|known| known.eq_ignore_ascii_case(name))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
 use db_engine::kaiwudb::dialect::kwdb::KWDB;
-use db_engine::kaiwudb::queries::{read, survey};
+use db_engine::kaiwudb::queries::{read, topology_statements};
 use db_engine::simulated::{DatabaseProcess, ProcessKind, Simulated};
 use db_engine::statement::{Answer, Statement};
 
@@ -44,7 +44,7 @@ fn new_cluster_is_busy_without_data_loss() {
     processes.iter().for_each(|process| sim.member_up(process, 0));
     let mut observe = |text: Option<&str>, now| {
         text.map(|text| sim.answer("power-data-0", &Statement::change(text), now));
-        let query = survey(&KWDB);
+        let query = topology_statements(&KWDB);
         let answers = query.iter().filter_map(|it| sim.answer("power-data-0", it, now));
         read(&KWDB, &answers.collect::<Vec<Answer>>()).expect("a view")
     };

@@ -24,7 +24,8 @@ pub(super) fn run_plugin(plugin: &ExecConfig) -> Result<PluginOutput, AuthError>
     };
     let token = text("token");
     let certificate = text("clientCertificateData").zip(text("clientKeyData"));
-    let certificate = certificate.map(|(it, key)| (it.into_bytes(), key.into_bytes()));
+    let certificate =
+        certificate.map(|(certificate, key)| (certificate.into_bytes(), key.into_bytes()));
     if token.is_none() && certificate.is_none() {
         return Err(AuthError::ExecPluginFailed);
     }

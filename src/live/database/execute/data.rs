@@ -59,14 +59,15 @@ pub(crate) async fn access(
         DataRequest::Command(scope, pod, statement) => {
             DataResponse::Query(run_command(api, scope, pod, statement).await?)
         }
-        DataRequest::Definitions(scope) => {
-            DataResponse::Definitions(read(api, scope, |engine, it| engine.definitions(it)).await?)
-        }
+        DataRequest::Definitions(scope) => DataResponse::Definitions(
+            read(api, scope, |engine, answers| engine.definitions(answers)).await?,
+        ),
         DataRequest::TimeBounds(scope, database) => DataResponse::TimeBounds(
-            read(api, scope, |engine, it| engine.time_bounds(database, it)).await?,
+            read(api, scope, |engine, answers| engine.time_bounds(database, answers)).await?,
         ),
         DataRequest::Fingerprint(scope, database, range) => DataResponse::Fingerprint(
-            read(api, scope, |engine, it| engine.fingerprint(database, range, it)).await?,
+            read(api, scope, |engine, answers| engine.fingerprint(database, range, answers))
+                .await?,
         ),
         DataRequest::Operate(scope, member, operation) => {
             operate(api, scope, member, operation).await.map(|()| DataResponse::Operate)?
@@ -168,8 +169,10 @@ async fn read<T>(
     if let Ok(result) = next {
         return Ok(result);
     }
-    let (members, logins) =
-        (transports(api, scope).await.map_err(|it| it.to_string())?, logins(api, scope).await?);
+    let (members, logins) = (
+        transports(api, scope).await.map_err(|error| error.to_string())?,
+        logins(api, scope).await?,
+    );
     let mut session = connect((api, scope), &members, &logins).await?;
     loop {
         // Each round adds a response, and a read needs finitely many.
@@ -192,8 +195,8 @@ async fn operate(
     operation: DataOperation<'_>,
 ) -> Result<(), String> {
     let (engine, logins) = (engine(scope)?, logins(api, scope).await?);
-    let mut members = transports(api, scope).await.map_err(|it| it.to_string())?;
-    members.retain(|it| it.name() == member.pod.name);
+    let mut members = transports(api, scope).await.map_err(|error| error.to_string())?;
+    members.retain(|transport| transport.name() == member.pod.name);
     let mut session = None;
     let mut pending =
         VecDeque::from(operation.instructions(engine, member.id, &password::generate()?));

@@ -37,7 +37,8 @@ impl ServerSecret {
     pub(super) fn parse(secret: &Value) -> Result<Self, String> {
         let [file, _] = SERVER_FILES;
         let chain = certificates(secret, file)?;
-        let name = chain.first().and_then(dns_name).and_then(|it| ServerName::try_from(it).ok());
+        let name =
+            chain.first().and_then(dns_name).and_then(|name| ServerName::try_from(name).ok());
         let name = name.ok_or_else(|| {
             format!(
                 "has a certificate in `{file}` without a DNS name in its subject alternative names"
@@ -84,7 +85,7 @@ pub(super) fn inspect(secret: &Value, now: UnixTime) -> Result<SuppliedCertifica
     let invalid = || format!("has no usable certificate in `{file}`");
     let (certificate, intermediates) = parsed.chain.split_first().ok_or_else(invalid)?;
     let (from, until) = validity(certificate).ok_or_else(invalid)?;
-    let time = |it: UnixTime| Timestamp::from_second(it.as_secs().try_into().ok()?).ok();
+    let time = |time: UnixTime| Timestamp::from_second(time.as_secs().try_into().ok()?).ok();
     // "No expiry" is written as the last second of the year 9999, which is beyond `Timestamp::MAX`.
     let (valid_from, expiry) =
         (time(from).ok_or_else(invalid)?, time(until).unwrap_or(Timestamp::MAX));
@@ -113,7 +114,9 @@ pub(super) fn inspect(secret: &Value, now: UnixTime) -> Result<SuppliedCertifica
 fn certificates(secret: &Value, file: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let all: Result<Vec<_>, _> =
         CertificateDer::pem_slice_iter(&decode_key(secret, file)?).collect();
-    all.ok().filter(|it| !it.is_empty()).ok_or(format!("has no usable certificate in `{file}`"))
+    all.ok()
+        .filter(|chain| !chain.is_empty())
+        .ok_or(format!("has no usable certificate in `{file}`"))
 }
 
 fn verifier(trusted: Vec<CertificateDer<'static>>) -> Option<KubeconfigVerifier> {

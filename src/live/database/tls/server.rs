@@ -100,7 +100,7 @@ impl MemberVerifier {
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let lacks_host = |certificate: &&CertificateDer<'_>| {
             ParsedCertificate::try_from(*certificate)
-                .and_then(|it| verify_server_name(&it, &host))
+                .and_then(|parsed| verify_server_name(&parsed, &host))
                 .is_err()
         };
         let other_host = certificate.filter(lacks_host).and_then(dns_name);
@@ -131,8 +131,9 @@ impl ServerCertVerifier for MemberVerifier {
             }
         }
         let gateway = self.gateway.as_ref();
-        let verified = gateway
-            .and_then(|it| it.verify_server_cert(certificate, intermediates, host, ocsp, now).ok());
+        let verified = gateway.and_then(|gateway| {
+            gateway.verify_server_cert(certificate, intermediates, host, ocsp, now).ok()
+        });
         verified.ok_or(error)
     }
 

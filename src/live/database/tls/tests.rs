@@ -40,7 +40,7 @@ fn issue(ca: &Authority, name: &str) -> (Certificate, Value) {
     let key = KeyPair::generate().expect("a key");
     let certificate = params.signed_by(&key, ca).expect("a certificate");
     let [crt, key, ca] =
-        [certificate.pem(), key.serialize_pem(), ca.pem()].map(|it| STANDARD.encode(it));
+        [certificate.pem(), key.serialize_pem(), ca.pem()].map(|pem| STANDARD.encode(pem));
     (certificate, json!({ "data": { "tls.crt": crt, "tls.key": key, "ca.crt": ca } }))
 }
 
@@ -83,7 +83,9 @@ fn members_are_verified_against_the_ca_or_their_fingerprint() {
     let accepts = |secret: &Value, is_generated: bool, presented: &Certificate, at: u64| {
         let verifier = MemberVerifier {
             secrets: vec![(ServerSecret::parse(secret).expect("a Secret"), is_generated)],
-            fingerprints: [&previous, &current].map(|it| fingerprint(it.der())).into(),
+            fingerprints: [&previous, &current]
+                .map(|certificate| fingerprint(certificate.der()))
+                .into(),
             gateway: None,
             algorithms: default_provider().signature_verification_algorithms,
         };
@@ -91,9 +93,18 @@ fn members_are_verified_against_the_ca_or_their_fingerprint() {
         verifier.verify_server_cert(presented.der(), &[], &host, &[], day(at)).is_ok()
     };
     let all = [&current, &sibling, &previous, &other_name, &foreign];
-    assert_eq!(all.map(|it| accepts(&secret, false, it, 9)), [true, true, true, false, false]);
-    assert_eq!(all.map(|it| accepts(&secret, false, it, 400)), [true, false, true, false, false]);
-    assert_eq!(all.map(|it| accepts(&secret, true, it, 400)), [true, true, true, false, false]);
+    assert_eq!(
+        all.map(|certificate| accepts(&secret, false, certificate, 9)),
+        [true, true, true, false, false]
+    );
+    assert_eq!(
+        all.map(|certificate| accepts(&secret, false, certificate, 400)),
+        [true, false, true, false, false]
+    );
+    assert_eq!(
+        all.map(|certificate| accepts(&secret, true, certificate, 400)),
+        [true, true, true, false, false]
+    );
     let mut wrong_ca = secret.clone();
     wrong_ca["data"]["ca.crt"] = json!(STANDARD.encode(authority().pem()));
     assert!(!accepts(&wrong_ca, false, &current, 9));

@@ -62,7 +62,7 @@ pub(super) async fn stop_foreign_pod(
     if let Some(container) = &shutdown.container {
         // The command fails if the container has already stopped, or stops with it. The pod's deletion is the result in any case.
         let command = ["/bin/sh", "-c", "kill -TERM -1"].map(str::to_owned);
-        drop(exec(api, (pod, uid), container, &command).await);
+        let _ = exec(api, (pod, uid), container, &command).await;
     }
     Ok(())
 }

@@ -49,10 +49,10 @@ impl Update<'_> {
             };
             let sent =
                 with_certificates(object, manifest, Some(&live)).map_err(WriteError::Denied)?;
-            let call = apply(object, &sent, Some(uid), self.force, WriteMode::Real);
+            let request = apply(object, &sent, Some(uid), self.force, WriteMode::Real);
             match self
                 .api
-                .send(&call.with_resource_version(&live["metadata"]["resourceVersion"]))
+                .send(&request.with_resource_version(&live["metadata"]["resourceVersion"]))
                 .await
             {
                 Ok(_) => return Ok(()),
