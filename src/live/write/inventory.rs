@@ -1,5 +1,8 @@
 //! Saves and deletes a stack's state ConfigMap.
 
+use serde_json::Value;
+
+use super::attempts::{ReadCheckWrite, RetryableWrite};
 use crate::inventory::Inventory;
 use crate::k8s::object::ObjectKey;
 use crate::k8s::views::ObjectView;
@@ -17,44 +20,50 @@ const MAX_ATTEMPTS: u32 = 4;
 pub(crate) async fn save(api: &ApiClient, inventory: &Inventory) -> Result<(), WriteError> {
     let key = Inventory::key(&inventory.namespace, &inventory.stack);
     let operation = format!("saving the state of stack `{}` to {key}", inventory.stack);
-    let mut result = write(api, &key, inventory).await;
-    for attempt in 1..MAX_ATTEMPTS {
-        match &result {
-            Err(error) if error.is_outcome_unknown() || error.is_conflict() => {
-                api.back_off(attempt - 1, &format!("{operation}: {}", error.message())).await;
-                result = write(api, &key, inventory).await;
-            }
-            _ => break,
-        }
-    }
     let attributes = request_attributes("get,create,patch", key.kind, Some(&inventory.namespace));
-    match result {
-        Ok(()) => Ok(()),
-        Err(error) if error.is_namespace_missing() => Err(WriteError::Denied(format!(
-            "{operation}: namespace `{}` does not exist",
-            inventory.namespace
-        ))),
-        Err(error) if error.is_outcome_unknown() => {
-            Err(WriteError::Unknown(format!("{operation}: {}", error.explain(&attributes))))
+    let write_error = |error: ApiError| {
+        if error.is_namespace_missing() {
+            let namespace = &inventory.namespace;
+            WriteError::Denied(format!("{operation}: namespace `{namespace}` does not exist"))
+        } else if error.is_outcome_unknown() {
+            WriteError::Unknown(format!("{operation}: {}", error.explain(&attributes)))
+        } else {
+            error.to_denied(&operation, &attributes)
         }
-        Err(error) => Err(error.to_denied(&operation, &attributes)),
-    }
+    };
+    let manifest = inventory.to_config_map();
+    let write = ReadCheckWrite { api, key: &key, operation: &operation };
+    let failure = write.run(MAX_ATTEMPTS, async |found, _| {
+        match async { replace(api, &key, &manifest, found?).await }.await {
+            Ok(_) => Ok(None),
+            Err(error) if error.is_outcome_unknown() || error.is_conflict() => {
+                Ok(Some(RetryableWrite::reported(error)))
+            }
+            Err(error) => Err(write_error(error)),
+        }
+    });
+    failure.await?.map_or(Ok(()), |failure| Err(write_error(failure.error)))
 }
 
-/// Reads the state ConfigMap, and writes it with that UID and version as preconditions. A delayed request therefore cannot undo a
-/// later write or restore a destroyed stack's state. Only the write that creates the ConfigMap has no precondition.
-async fn write(api: &ApiClient, key: &ObjectKey, inventory: &Inventory) -> Result<(), ApiError> {
-    let manifest = inventory.to_config_map();
-    let request = match api.find(key).await? {
+/// Writes the state ConfigMap with the UID and version of `found` as preconditions. A delayed
+/// request therefore cannot undo a later write or restore a destroyed stack's state. Only the write
+/// that creates the ConfigMap has no precondition.
+async fn replace(
+    api: &ApiClient,
+    key: &ObjectKey,
+    manifest: &Value,
+    found: Option<Value>,
+) -> Result<Value, ApiError> {
+    let request = match found {
         Some(found) => {
-            let found = take_back_fields(api, (key, &manifest), found).await?;
+            let found = take_back_fields(api, key, manifest, found).await?;
             let uid = found["metadata"]["uid"].as_str();
-            apply(key, &manifest, uid, true, WriteMode::Real)
+            apply(key, manifest, uid, true, WriteMode::Real)
                 .with_resource_version(&found["metadata"]["resourceVersion"])
         }
-        None => apply(key, &manifest, None, true, WriteMode::Real),
+        None => apply(key, manifest, None, true, WriteMode::Real),
     };
-    api.send(&request).await.map(drop)
+    api.send(&request).await
 }
 
 /// Deletes the state ConfigMap, if it exists.

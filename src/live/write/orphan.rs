@@ -1,19 +1,16 @@
 //! Deletes a StatefulSet without deleting any pod: the pods are orphaned, or there are none. The StatefulSet is read and checked
 //! first, and a `resourceVersion` precondition ensures that it has not changed since.
 
+use std::fmt::Display;
+
 use hyper::Method;
 use serde_json::{Value, json};
 
+use super::attempts::ReadCheckWrite;
 use crate::k8s::object::ObjectKey;
-use crate::live::client::errors::ApiError;
-use crate::live::client::request::{
-    ApiClient, ApiRequest, BodyKind, item_path, request_attributes,
-};
+use crate::live::client::request::{ApiClient, ApiRequest, BodyKind, item_path};
 use crate::plan::actions::{expansion, scale};
 use crate::world::WriteError;
-
-/// The maximum number of attempts to delete a StatefulSet. Its status changes often, and each conflict requires another attempt.
-const MAX_ATTEMPTS: u32 = 6;
 
 /// Deletes a StatefulSet but keeps its pods, provided that the StatefulSet still has the given UID and generation.
 pub(crate) async fn orphan(
@@ -23,8 +20,11 @@ pub(crate) async fn orphan(
     generation: i64,
 ) -> Result<(), WriteError> {
     let operation = format!("deleting {object} without its pods");
-    let deletion = Deletion { api, object, uid, operation, policy: "Orphan" };
-    deletion.run(|live| expansion::check_orphan(object, live, uid, generation)).await
+    let write = ReadCheckWrite { api, key: object, operation: &operation };
+    delete_checked(&write, uid, "Orphan", |live| {
+        expansion::check_orphan(object, live, uid, generation)
+    })
+    .await
 }
 
 /// Deletes a StatefulSet, provided that it has the given UID and zero replicas.
@@ -34,62 +34,29 @@ pub(crate) async fn delete_empty_stateful_set(
     uid: &str,
 ) -> Result<(), WriteError> {
     let operation = format!("deleting {object}");
-    let deletion = Deletion { api, object, uid, operation, policy: "Background" };
-    deletion.run(|live| scale::check_scaled_to_zero(object, live, uid)).await
+    let write = ReadCheckWrite { api, key: object, operation: &operation };
+    delete_checked(&write, uid, "Background", |live| scale::check_scaled_to_zero(object, live, uid))
+        .await
 }
 
-struct Deletion<'a> {
-    api: &'a ApiClient,
-    object: &'a ObjectKey,
-    uid: &'a str,
-    operation: String,
-    /// The `propagationPolicy` for the object's dependents.
-    policy: &'static str,
-}
-
-impl Deletion<'_> {
-    /// Deletes the object if `check` accepts it. Succeeds if the object is already deleted or terminating. Never
-    /// deletes a different object with the same name.
-    async fn run(&self, check: impl Fn(&Value) -> Result<(), String>) -> Result<(), WriteError> {
-        let Self { api, object, operation, .. } = self;
-        let attributes = request_attributes("delete", object.kind, object.namespace.as_deref());
-        let mut last_error: Option<ApiError> = None;
-        for attempt in 0..MAX_ATTEMPTS {
-            if let Some(error) = &last_error {
-                api.back_off(attempt - 1, &format!("{operation}: {}", error.message())).await;
-            }
-            let live = match (api.find(object).await, &last_error) {
-                (Ok(live), _) => live,
-                (Err(error), None) => return Err(error.to_denied(operation, &attributes)),
-                (Err(error), Some(_)) => {
-                    return Err(WriteError::Unknown(format!(
-                        "{operation}: the request was not confirmed, and reading the object to check the result failed: {}",
-                        error.explain(&attributes)
-                    )));
-                }
-            };
-            let Some(live) = live else {
-                return Ok(());
-            };
-            let has_same_uid = live["metadata"]["uid"] == self.uid;
-            if has_same_uid && !live["metadata"]["deletionTimestamp"].is_null() {
-                return Ok(());
-            }
-            check(&live).map_err(|message| WriteError::Stale(format!("{operation}: {message}")))?;
-            match api.send(&delete_request(object, &live, self.policy)).await {
-                Ok(_) => return Ok(()),
-                Err(error) if error.is_not_found() => return Ok(()),
-                Err(error) if error.is_conflict() || error.is_outcome_unknown() => {
-                    last_error = Some(error);
-                }
-                Err(error) => return Err(error.to_denied(operation, &attributes)),
-            }
+/// Deletes the object if `check` accepts it. Succeeds if the object is already deleted or
+/// terminating. Never deletes a different object with the same name. `policy` is the
+/// `propagationPolicy` for the object's dependents.
+async fn delete_checked<E: Display>(
+    write: &ReadCheckWrite<'_>,
+    uid: &str,
+    policy: &str,
+    check: impl Fn(&Value) -> Result<(), E>,
+) -> Result<(), WriteError> {
+    let prepare = |live: Option<Value>| {
+        let Some(live) = live else { return Ok(None) };
+        if live["metadata"]["uid"] == uid && !live["metadata"]["deletionTimestamp"].is_null() {
+            return Ok(None);
         }
-        let message = last_error.map_or_else(String::new, |error| error.explain(&attributes));
-        Err(WriteError::Unknown(format!(
-            "{operation}: giving up after {MAX_ATTEMPTS} attempts: {message}"
-        )))
-    }
+        check(&live).map_err(|difference| write.stale(difference))?;
+        Ok(Some(delete_request(write.key, &live, policy)))
+    };
+    write.send("delete", &prepare).await
 }
 
 fn delete_request(object: &ObjectKey, live: &Value, policy: &str) -> ApiRequest {

@@ -1,7 +1,6 @@
 //! Performs one action of a plan, with safe retries. If it is unknown whether a request took effect, the object is read and
 //! checked before the request is sent again.
 
-mod attempts;
 mod create;
 #[cfg(test)]
 mod scripted_tests;
@@ -9,7 +8,6 @@ mod remove;
 mod update;
 
 use create::create_object;
-pub(crate) use remove::remove;
 use remove::{delete_finished_job, stop_foreign_pod};
 use serde_json::Value;
 use update::Update;
@@ -17,14 +15,17 @@ use update::Update;
 use crate::live::client::request::ApiClient;
 use crate::live::database;
 use crate::live::exec::exec;
-use crate::live::write::identify::identify;
-use crate::live::write::merge_patch::{IfMissing, MergePatch};
+use crate::live::write::merge_patch::{IfMissing, merge_patch};
 use crate::live::write::orphan::{delete_empty_stateful_set, orphan};
 use crate::live::write::requests::GracePeriod;
+use crate::observed::{DatabaseScope, DatabaseView};
 use crate::plan::actions::update::PlannedUpdate;
 use crate::plan::actions::{expansion, job, labels, scale, takeover, volume};
+use crate::plan::identity::ClaimOwners;
 use crate::plan::step::Action;
 use crate::world::{StepOutput, WriteError};
+
+pub(crate) use remove::remove;
 
 pub(crate) async fn perform(
     api: &ApiClient,
@@ -44,65 +45,47 @@ pub(crate) async fn perform(
         }
         Action::TakeOver { object: key, uid, patch } => {
             let compute_patch = |live: &Value| takeover::takeover_patch(key, live, uid, patch);
-            MergePatch { api, key, compute_patch }
-                .run(&format!("taking over {key}"), IfMissing::Stale)
-                .await
+            merge_patch(api, "taking over", key, IfMissing::Stale, &compute_patch).await
         }
         Action::Hold { volume: key, uid, claim, labels } => {
             let compute_patch = |live: &Value| volume::hold_patch(key, live, uid, claim, labels);
-            MergePatch { api, key, compute_patch }
-                .run(&format!("retaining {key}"), IfMissing::Stale)
-                .await
+            merge_patch(api, "retaining", key, IfMissing::Stale, &compute_patch).await
         }
         Action::SetReclaim { volume: key, uid, claim, policy } => {
             let compute_patch =
                 |live: &Value| volume::reclaim_patch(key, live, (uid, claim), policy);
-            MergePatch { api, key, compute_patch }
-                .run(&format!("updating {key}"), IfMissing::Stale)
-                .await
+            merge_patch(api, "updating", key, IfMissing::Stale, &compute_patch).await
         }
         Action::Reserve { volume: key, uid, claim } => {
             let compute_patch = |live: &Value| volume::reserve_patch(key, live, uid, claim);
-            MergePatch { api, key, compute_patch }
-                .run(&format!("reserving {key}"), IfMissing::Stale)
-                .await
+            merge_patch(api, "reserving", key, IfMissing::Stale, &compute_patch).await
         }
         Action::Purge { volume: key, uid, claim } => {
             let compute_patch = |live: &Value| volume::purge_patch(key, live, uid, claim);
-            MergePatch { api, key, compute_patch }
-                .run(&format!("deleting {key}"), IfMissing::Succeed)
-                .await
+            merge_patch(api, "deleting", key, IfMissing::Succeed, &compute_patch).await
         }
         Action::Relabel { object: key, uid, labels } => {
             let compute_patch = |live: &Value| labels::relabel_patch(key, live, uid, labels);
-            MergePatch { api, key, compute_patch }
-                .run(&format!("labeling {key}"), IfMissing::Stale)
-                .await
+            merge_patch(api, "labeling", key, IfMissing::Stale, &compute_patch).await
         }
         Action::Execute { member, database, statement } => {
             return database::execute(api, database, &member.name, statement).await.map(Some);
         }
         Action::ResumeJob { job: key, labels } => {
             let compute_patch = |live: &Value| job::resume_patch(key, live, labels);
-            MergePatch { api, key, compute_patch }
-                .run(&format!("starting {key}"), IfMissing::Stale)
-                .await
+            merge_patch(api, "starting", key, IfMissing::Stale, &compute_patch).await
         }
         Action::DeleteCompletedJob { job, labels } => delete_finished_job(api, job, labels).await,
         Action::Expand { claim: key, uid, volume, to, .. } => {
             let compute_patch = |live: &Value| expansion::expand_patch(key, live, uid, volume, to);
-            MergePatch { api, key, compute_patch }
-                .run(&format!("expanding {key}"), IfMissing::Stale)
-                .await
+            merge_patch(api, "expanding", key, IfMissing::Stale, &compute_patch).await
         }
         Action::Scale { object: key, uid, from, to } => {
             let compute_patch = |live: &Value| scale::scale_patch(key, live, uid, (*from, *to));
-            MergePatch { api, key, compute_patch }
-                .run(&format!("scaling {key}"), IfMissing::Stale)
-                .await
+            merge_patch(api, "scaling", key, IfMissing::Stale, &compute_patch).await
         }
         Action::Identify { stack, database, cluster_id, claims, .. } => {
-            identify(api, stack, (database, cluster_id), claims).await
+            identify(api, stack, database, cluster_id, claims).await
         }
         Action::Restart { pod, uid, container, command } => {
             exec(api, (pod, uid), container, command).await
@@ -114,4 +97,23 @@ pub(crate) async fn perform(
         Action::Backup(_) | Action::Await => Ok(()),
     };
     performed.map(|()| None)
+}
+
+/// Queries the database for its member IDs, and annotates each member's PVCs with the ID. Does nothing if the database is
+/// unreachable or has a different cluster ID; the next plan then detects the missing annotations.
+async fn identify(
+    api: &ApiClient,
+    stack: &str,
+    scope: &DatabaseScope,
+    cluster_id: &str,
+    claims: &ClaimOwners,
+) -> Result<(), WriteError> {
+    let Ok(DatabaseView::Available(topology)) = database::view(api, scope).await else {
+        return Ok(());
+    };
+    for (key, ids) in identity::annotations_by_claim(&topology, cluster_id, claims) {
+        let compute_patch = |live: &Value| identity::annotate_patch(key, live, stack, &ids);
+        merge_patch(api, "labeling", key, IfMissing::Succeed, &compute_patch).await?;
+    }
+    Ok(())
 }

@@ -16,7 +16,8 @@ use crate::live::write::requests::{WriteMode, apply};
 /// The API server computes the new `managedFields` entry, because only it has the schema of every list.
 pub(crate) async fn take_back_fields(
     api: &ApiClient,
-    (object, manifest): (&ObjectKey, &Value),
+    object: &ObjectKey,
+    manifest: &Value,
     live: Value,
 ) -> Result<Value, ApiError> {
     let managers = ManagedFields::from_value(&live["metadata"]["managedFields"]).managers();

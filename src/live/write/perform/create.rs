@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-use super::attempts::{MAX_ATTEMPTS, retries_exhausted};
 use crate::desired::members::password::generated_for;
 use crate::k8s::fields::changed_fields;
 use crate::k8s::object::{
@@ -13,6 +12,7 @@ use crate::k8s::object::{
 use crate::live::client::errors::ApiError;
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::read::listing::live_object;
+use crate::live::write::attempts::{MAX_ATTEMPTS, retries_exhausted};
 use crate::live::write::certificates::with_certificates;
 use crate::live::write::ownership::{KeptFields, migrate_ownership};
 use crate::live::write::password::with_password;

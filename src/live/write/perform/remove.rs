@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use super::attempts::{MAX_ATTEMPTS, retries_exhausted};
 use crate::k8s::object::{Labels, ObjectKey};
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::exec::exec;
+use crate::live::write::attempts::{MAX_ATTEMPTS, retries_exhausted};
 use crate::live::write::requests::{GracePeriod, delete};
 use crate::plan::actions::job;
 use crate::plan::step::ForeignShutdown;

@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::attempts::MAX_ATTEMPTS;
 use super::perform;
 use crate::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use crate::live::client::scripted::ScriptedResponse::{Busy, Disconnect, Respond};
 use crate::live::client::scripted::{ScriptedResponse, conflicting_server, server, variant_name};
+use crate::live::write::attempts::MAX_ATTEMPTS;
 use crate::plan::step::Action;
 
 pub(super) fn object() -> ObjectKey {

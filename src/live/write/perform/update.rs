@@ -2,11 +2,13 @@
 
 use serde_json::Value;
 
-use super::attempts::{MAX_ATTEMPTS, retries_exhausted};
 use crate::k8s::fields::restored;
 use crate::live::client::errors::{ApiError, RequestAttributes};
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::read::item::ManagedFields;
+use crate::live::write::attempts::{
+    MAX_ATTEMPTS, ReadCheckWrite, RetryableWrite, retries_exhausted,
+};
 use crate::live::write::certificates::with_certificates;
 use crate::live::write::ownership::{KeptFields, migrate_ownership};
 use crate::live::write::requests::{WriteMode, apply, conflicts, is_uid_mismatch};
@@ -25,57 +27,60 @@ impl Update<'_> {
     /// Reads the object, checks it against the plan, and updates it with a `resourceVersion` precondition. Even if tsinfra is
     /// suspended after the read, no newer change is overwritten. A concurrent status update only causes a retry.
     pub(super) async fn run(&self) -> Result<(), WriteError> {
-        let (object, attributes) = (self.change.object, self.attributes("patch"));
-        let mut last_error = None;
-        for attempt in 0..MAX_ATTEMPTS {
-            let live = self.find(last_error.as_ref()).await?;
-            if !self.needs_update(&live)? {
-                return Ok(());
-            }
-            let migrated = migrate_ownership(self.api, object, live, KeptFields::All).await;
-            let live = migrated.map_err(|error| error.to_denied(&self.operation(), &attributes))?;
-            if !self.needs_update(&live)? {
-                return Ok(());
-            }
-            let PlannedUpdate { manifest, uid, .. } = self.change;
-            let live = match take_back_fields(self.api, (object, manifest), live).await {
-                Ok(live) => live,
-                Err(error) if error.is_outcome_unknown() || is_version_conflict(&error) => {
-                    self.api.back_off_silently(attempt).await;
-                    last_error = Some(error);
-                    continue;
-                }
-                Err(error) => return Err(self.classify_error(&error)),
-            };
-            let sent =
-                with_certificates(object, manifest, Some(&live)).map_err(WriteError::Denied)?;
-            let request = apply(object, &sent, Some(uid), self.force, WriteMode::Real);
-            match self
-                .api
-                .send(&request.with_resource_version(&live["metadata"]["resourceVersion"]))
-                .await
-            {
-                Ok(_) => return Ok(()),
-                Err(error) if error.is_outcome_unknown() || is_version_conflict(&error) => {
-                    let message = format!("{}: {}", self.operation(), error.message());
-                    self.api.back_off(attempt, &message).await;
-                    last_error = Some(error);
-                }
-                Err(error) => return Err(self.classify_error(&error)),
-            }
-        }
-        let live = self.find(last_error.as_ref()).await?;
+        let (api, key) = (self.api, self.change.object);
+        let write = ReadCheckWrite { api, key, operation: &self.operation() };
+        let failure = write.run(MAX_ATTEMPTS, async |found, last_error| {
+            self.attempt(self.require_found(found, last_error.as_ref())?).await
+        });
+        let Some(failure) = failure.await? else { return Ok(()) };
+        // The last attempt may have taken effect.
+        write.back_off(MAX_ATTEMPTS - 1, &failure).await;
+        let live = self.require_found(api.find(key).await, Some(&failure.error))?;
         if self.needs_update(&live)? {
-            Err(retries_exhausted(&self.operation(), last_error, &attributes))
+            Err(retries_exhausted(write.operation, Some(failure.error), &self.attributes("patch")))
         } else {
             Ok(())
         }
     }
 
-    /// Reads the object to update. A failed read is `Unknown` if `last_error` shows that the previous write may have succeeded.
-    async fn find(&self, last_error: Option<&ApiError>) -> Result<Value, WriteError> {
+    async fn attempt(&self, live: Value) -> Result<Option<RetryableWrite>, WriteError> {
+        let PlannedUpdate { object, manifest, uid, .. } = self.change;
+        if !self.needs_update(&live)? {
+            return Ok(None);
+        }
+        let live = migrate_ownership(self.api, object, live, KeptFields::All)
+            .await
+            .map_err(|error| error.to_denied(&self.operation(), &self.attributes("patch")))?;
+        if !self.needs_update(&live)? {
+            return Ok(None);
+        }
+        let (error, is_reported) = match take_back_fields(self.api, object, manifest, live).await {
+            Err(error) => (error, false),
+            Ok(live) => {
+                let sent =
+                    with_certificates(object, manifest, Some(&live)).map_err(WriteError::Denied)?;
+                let request = apply(object, &sent, Some(uid), self.force, WriteMode::Real)
+                    .with_resource_version(&live["metadata"]["resourceVersion"]);
+                let Err(error) = self.api.send(&request).await else { return Ok(None) };
+                (error, true)
+            }
+        };
+        if error.is_outcome_unknown() || is_version_conflict(&error) {
+            Ok(Some(RetryableWrite { error, is_reported }))
+        } else {
+            Err(self.classify_error(&error))
+        }
+    }
+
+    /// Returns the object that was read. A failed read is `Unknown` if `last_error` shows that the
+    /// previous write may have succeeded.
+    fn require_found(
+        &self,
+        found: Result<Option<Value>, ApiError>,
+        last_error: Option<&ApiError>,
+    ) -> Result<Value, WriteError> {
         let attributes = self.attributes("get");
-        match (self.api.find(self.change.object).await, last_error) {
+        match (found, last_error) {
             (Ok(Some(found)), _) => Ok(found),
             (Ok(None), _) => {
                 Err(self.stale_error("the object was deleted after the plan was created"))
