@@ -133,7 +133,8 @@ impl World for LiveWorld {
     }
 
     async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
-        database::access(self.api().await.map_err(|error| error.to_string())?, request).await
+        let api = self.api().await.map_err(|error| error.to_string())?;
+        database::access(api, request).await.map_err(|error| error.to_string())
     }
 
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), WriteError> {

@@ -141,12 +141,17 @@ impl From<EngineKind> for String {
     }
 }
 
-impl TryFrom<String> for EngineKind {
-    type Error = String;
+/// A stored product name that this release does not support. The message is serde's.
+#[derive(Debug, thiserror::Error)]
+#[error("unknown variant `{0}`")]
+pub struct UnknownEngine(String);
 
-    fn try_from(name: String) -> Result<Self, String> {
+impl TryFrom<String> for EngineKind {
+    type Error = UnknownEngine;
+
+    fn try_from(name: String) -> Result<Self, UnknownEngine> {
         let found = Self::with_dialects().find(|engine| engine.product() == name);
-        found.ok_or_else(|| format!("unknown variant `{name}`"))
+        found.ok_or(UnknownEngine(name))
     }
 }
 

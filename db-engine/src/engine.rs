@@ -26,7 +26,8 @@ pub use monitoring::{Alert, Exporter, MEMBERS, Monitoring, Panel};
 pub use movement::{GroupMove, Movement};
 pub(crate) use protocol::check_no_colon;
 pub use protocol::{
-    CommandOutput, GrpcCall, HttpRequest, LoginCacheSetting, PodCommand, Protocol, Request,
+    CommandOutput, GrpcCall, HttpRequest, LoginCacheSetting, MalformedOutput, PodCommand, Protocol,
+    Request,
 };
 pub use releases::{Releases, UpgradeError};
 pub use replication::{LagSource, Replication, Setting, UNCLEAN_STOP};

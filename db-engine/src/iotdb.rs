@@ -100,13 +100,10 @@ impl Protocol for Iotdb {
             return Request::Exec(command);
         }
         let (path, body) = rest::request(statement);
-        fn read(dialect: SqlDialect, status: u16, body: &[u8]) -> Result<Answer, String> {
-            rest::parse(dialect, status, body).map_err(|error| error.to_string())
-        }
-        let parse_response: fn(u16, &[u8]) -> Result<Answer, String> = match statement.dialect {
-            SqlDialect::Standard => |status, body: &[u8]| read(SqlDialect::Standard, status, body),
+        let parse_response: fn(u16, &[u8]) -> _ = match statement.dialect {
+            SqlDialect::Standard => |status, body| rest::parse(SqlDialect::Standard, status, body),
             SqlDialect::TableModel => {
-                |status, body: &[u8]| read(SqlDialect::TableModel, status, body)
+                |status, body| rest::parse(SqlDialect::TableModel, status, body)
             }
         };
         let (content_type, body) = ("application/json", body.to_string());

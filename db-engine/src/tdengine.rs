@@ -82,8 +82,7 @@ impl Workloads for Tdengine {
 impl Protocol for Tdengine {
     fn request(&self, statement: &Statement) -> Request {
         let (path, body) = rest::request(statement);
-        let parse_response =
-            |status, body: &[u8]| rest::parse(status, body).map_err(|error| error.to_string());
+        let parse_response = rest::parse;
         Request::Http(HttpRequest { path, content_type: "text/plain", body, parse_response })
     }
 

@@ -5,7 +5,7 @@
 
 pub(super) mod login;
 pub(super) mod credentials;
-mod query_error;
+mod errors;
 mod stream;
 mod secret;
 mod secret_settings;
@@ -36,13 +36,13 @@ use db_engine::drivers::driver;
 use db_engine::engine::{DiagnosisStep, Login, Outage, ResponseError, Topology, TopologyPart};
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::statement::{Answer, Statement};
+use errors::{
+    MEMBER_TIMEOUT, MEMBERS_MAX, PER_STATEMENT_TIMEOUT, QueryError, summarize_errors, timeout_error,
+};
 pub(crate) use execute::data::access;
 pub(crate) use execute::execute;
 use idle::IdleConnection;
 use login::{LoginCandidates, logins};
-use query_error::{
-    MEMBER_TIMEOUT, MEMBERS_MAX, PER_STATEMENT_TIMEOUT, QueryError, summarize_errors, timeout_error,
-};
 use session::{LoginOutcome, Session};
 pub(crate) use tls::secret::read_supplied;
 use tokio::time::timeout;
@@ -83,7 +83,7 @@ async fn view_via_transports(
     let engine = driver(scope.engine);
     let without_regions = RefCell::new(None);
     let result = async {
-        let logins = logins(api, scope).await?;
+        let logins = logins(api, scope).await.map_err(|error| error.to_string())?;
         let query = DatabaseQuery { api, scope, transports: &transports, logins: &logins };
         let error = |unreadable: ResponseError| match unreadable {
             ResponseError::Refused { .. } => {
@@ -102,7 +102,7 @@ async fn view_via_transports(
                 return Ok(topology);
             };
             without_regions.replace(Some(topology));
-            Err(why.into())
+            Err(QueryError::member(why))
         };
         query.run(&engine.info().topology_statements, MEMBER_TIMEOUT, read_topology).await
     };
@@ -122,22 +122,22 @@ pub(crate) async fn read_replica_map(
     scope: &DatabaseScope,
     objects: &Objects,
     topology: &Topology,
-) -> Result<ReplicaMap, String> {
+) -> Result<ReplicaMap, Outage> {
     let engine = driver(scope.engine);
     let statements = engine.replica_map_statements(topology);
     let time_limit =
         MEMBER_TIMEOUT + PER_STATEMENT_TIMEOUT.saturating_mul(statement_count(&statements));
     let transports = transport::from_objects(scope, objects);
-    let logins = logins(api, scope).await?;
+    let logins = logins(api, scope).await.map_err(|error| error.to_string())?;
     if transports.is_empty() {
-        return Err("no member is ready".to_owned());
+        return Err("no member is ready".to_owned().into());
     }
     let query = DatabaseQuery { api, scope, transports: &transports, logins: &logins };
     let read = async |_: &mut Session<'_>, answers: Vec<Answer>, _| {
         let replica_map = engine.read_replica_map(&answers, topology);
-        replica_map.map_err(|unreadable| QueryError::AllMembers(unreadable.to_string().into()))
+        replica_map.map_err(QueryError::all_members)
     };
-    query.run(&statements, time_limit, read).await.map_err(|why| why.message)
+    query.run(&statements, time_limit, read).await
 }
 
 /// Queries the database for the reason why a draining member is not handing over its data.
@@ -155,10 +155,7 @@ pub(crate) async fn diagnose_drain(
             DiagnosisStep::Done(why) => return why,
             DiagnosisStep::Query(statement) => {
                 let read = async |_: &mut Session<'_>, answers: Vec<Answer>, _| {
-                    answers
-                        .first()
-                        .cloned()
-                        .ok_or_else(|| QueryError::from("no response".to_owned()))
+                    answers.first().cloned().ok_or_else(|| QueryError::member("no response"))
                 };
                 answers.push(query.run(&[statement], MEMBER_TIMEOUT, read).await.ok()?);
             }
@@ -229,8 +226,9 @@ impl DatabaseQuery<'_> {
             }
         };
         let query = async {
-            let (login, probe) = login_result?;
-            Ok((session.query_after_probe(probe, statements).await?, login))
+            let outcome = login_result?;
+            let login = outcome.login;
+            Ok((session.query_after_probe(outcome, statements).await?, login))
         };
         match query.await {
             Err(QueryError::Member(why)) => {

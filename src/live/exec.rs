@@ -19,6 +19,45 @@ use crate::live::client::request::{ApiClient, request_attributes};
 use crate::observed::usage::{VolumeMount, VolumeUsage};
 use crate::world::WriteError;
 
+/// The reason why a command in a pod has no usable result.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ExecError {
+    /// The API server or the container runtime did not start the command, with this explanation.
+    #[error("{0}")]
+    NotStarted(String),
+    #[error("no response within {}s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("reading the command's output: {0}")]
+    ReadOutput(String),
+    #[error("the command's output exceeds {0} bytes")]
+    OutputTooLarge(u64),
+    #[error("the command's exit status is unknown")]
+    UnknownStatus,
+    #[error("the command's exit code is unknown")]
+    UnknownExitCode,
+    /// A script failed, and printed this cause.
+    #[error("{0}")]
+    ScriptFailed(String),
+    #[error("`df` timed out")]
+    UsageTimeout,
+    #[error("`df` failed: {0}")]
+    UsageFailed(String),
+}
+
+/// The container in which a command runs.
+#[derive(Clone, Copy)]
+pub(super) struct ExecTarget<'a> {
+    pub(super) namespace: &'a str,
+    pub(super) pod: &'a str,
+    pub(super) container: &'a str,
+}
+
+impl<'a> ExecTarget<'a> {
+    pub(super) fn new(pod: &'a ObjectKey, container: &'a str) -> Self {
+        Self { namespace: pod.namespace.as_deref().unwrap_or_default(), pod: &pod.name, container }
+    }
+}
+
 /// The timeout for a restart command, which only has to trigger the restart.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -26,7 +65,8 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 /// the restart happened is checked separately.
 pub(crate) async fn exec(
     api: &ApiClient,
-    (pod, uid): (&ObjectKey, &str),
+    pod: &ObjectKey,
+    uid: &str,
     container: &str,
     command: &[String],
 ) -> Result<(), WriteError> {
@@ -76,12 +116,14 @@ pub(crate) async fn volume_usage(
     api: &ApiClient,
     claim: &ObjectKey,
     mount: &VolumeMount,
-) -> Result<VolumeUsage, String> {
-    let (namespace, command) = (claim.namespace.as_deref().unwrap_or_default(), mount.command());
-    let run = run_argv(api, (namespace, &mount.pod), (&mount.container, &command), "");
-    let output = timeout(USAGE_TIMEOUT, run).await.map_err(|_| "`df` timed out")??;
+) -> Result<VolumeUsage, ExecError> {
+    let namespace = claim.namespace.as_deref().unwrap_or_default();
+    let target = ExecTarget { namespace, pod: &mount.pod, container: &mount.container };
+    let output = timeout(USAGE_TIMEOUT, run_argv(api, target, &mount.command(), ""))
+        .await
+        .map_err(|_| ExecError::UsageTimeout)??;
     VolumeUsage::parse(&output.stdout)
-        .ok_or_else(|| format!("`df` failed: {}", output.stderr.trim()))
+        .ok_or_else(|| ExecError::UsageFailed(output.stderr.trim().to_owned()))
 }
 
 /// The limit for each output stream of a command, in bytes.
@@ -89,29 +131,24 @@ const MAX_OUTPUT_BYTES: u64 = 16 << 20;
 
 /// Runs a command in a pod to completion, and returns its output and exit code. The command must read exactly its `input`,
 /// because not every API server can signal the end of the input.
-///
-/// # Errors
-/// The reason why the result is unknown, without a final period.
 pub(super) async fn run_argv(
     api: &ApiClient,
-    (namespace, pod): (&str, &str),
-    (container, argv): (&str, &[String]),
+    ExecTarget { namespace, pod, container }: ExecTarget<'_>,
+    argv: &[String],
     input: &str,
-) -> Result<CommandOutput, String> {
+) -> Result<CommandOutput, ExecError> {
     let pods: Api<Pod> = Api::namespaced(api.client.clone(), namespace);
     let params = AttachParams::default().container(container).stdin(!input.is_empty());
     let mut process = pods.exec(pod, argv, &params).await.map_err(|error| {
-        let namespace = Some(namespace);
-        let attributes =
-            RequestAttributes { verb: "get,create", resource: "pods/exec", group: "", namespace };
+        let attributes = RequestAttributes::for_pod_stream("pods/exec", Some(namespace));
         let api_error = ApiError::from_kube(&api.server, &error);
         let message = api_error.explain(&attributes);
         // Remove the pod's name, so that the same error from several pods is reported once.
-        if api_error.is_permission_denied() {
+        ExecError::NotStarted(if api_error.is_permission_denied() {
             message.replace(&format!(" \"{pod}\""), "")
         } else {
             message
-        }
+        })
     })?;
     let (stdout, stderr) = (process.stdout(), process.stderr());
     let exit_status = process.take_status();
@@ -134,29 +171,29 @@ pub(super) async fn run_argv(
 /// stops at the size limit.
 fn command_output(
     exit_status: Option<Status>,
-    stdout: Result<String, String>,
-    stderr: Result<String, String>,
-) -> Result<CommandOutput, String> {
+    stdout: Result<String, ExecError>,
+    stderr: Result<String, ExecError>,
+) -> Result<CommandOutput, ExecError> {
     let (stdout, stderr) = (stdout?, stderr?);
-    let exit_status = exit_status.ok_or("the command's exit status is unknown")?;
+    let exit_status = exit_status.ok_or(ExecError::UnknownStatus)?;
     Ok(CommandOutput { exit_code: exit_code(&exit_status)?, stdout, stderr })
 }
 
-async fn read_stream(stream: Option<impl AsyncRead + Unpin>) -> Result<String, String> {
+async fn read_stream(stream: Option<impl AsyncRead + Unpin>) -> Result<String, ExecError> {
     let mut bytes = Vec::new();
     if let Some(stream) = stream {
         let read = stream.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes).await;
-        read.map_err(|error| format!("reading the command's output: {error}"))?;
+        read.map_err(|error| ExecError::ReadOutput(error.to_string()))?;
     }
     if bytes.len() as u64 == MAX_OUTPUT_BYTES {
-        Err(format!("the command's output exceeds {MAX_OUTPUT_BYTES} bytes"))
+        Err(ExecError::OutputTooLarge(MAX_OUTPUT_BYTES))
     } else {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 }
 
 /// Returns a command's exit code, or the reason why it did not start.
-fn exit_code(exit_status: &Status) -> Result<i64, String> {
+fn exit_code(exit_status: &Status) -> Result<i64, ExecError> {
     if exit_status.status.as_deref() == Some("Success") {
         return Ok(0);
     }
@@ -164,7 +201,8 @@ fn exit_code(exit_status: &Status) -> Result<i64, String> {
     let mut codes = causes.filter(|cause| cause.reason.as_deref() == Some("ExitCode"));
     let code = codes.find_map(|cause| cause.message.as_ref()?.parse().ok());
     code.ok_or_else(|| {
-        exit_status.message.clone().unwrap_or_else(|| "the command did not start".to_owned())
+        let message = exit_status.message.as_deref().unwrap_or("the command did not start");
+        ExecError::NotStarted(message.to_owned())
     })
 }
 
@@ -175,8 +213,7 @@ fn exec_error(
     namespace: Option<&str>,
     error: &kube::Error,
 ) -> WriteError {
-    let attributes =
-        RequestAttributes { verb: "get,create", resource: "pods/exec", group: "", namespace };
+    let attributes = RequestAttributes::for_pod_stream("pods/exec", namespace);
     match ApiError::from_kube(&api.server, error) {
         ApiError::Transport(transport) if transport.sent => {
             WriteError::Unknown(format!("{operation}: {}", transport.message))
@@ -187,7 +224,6 @@ fn exec_error(
 
 #[cfg(test)]
 mod tests {
-    use db_engine::engine::PodCommand;
     use serde_json::json;
 
     use super::*;
@@ -208,7 +244,7 @@ mod tests {
                 ScriptedResponse::Respond(403, forbidden_body),
             ];
             let (api, log) = server(script).await;
-            let outcome = exec(&api, (&key, "seen"), "taosd", &["true".to_owned()]).await;
+            let outcome = exec(&api, &key, "seen", "taosd", &["true".to_owned()]).await;
             let log = log.borrow().clone();
             (outcome, log)
         };
@@ -225,16 +261,17 @@ mod tests {
             Ok(1)
         );
         let missing = json!({ "status": "Failure", "message": "no such file or directory" });
-        assert_eq!(exit_status(missing), Err("no such file or directory".to_owned()));
+        assert_eq!(
+            exit_status(missing),
+            Err(ExecError::NotStarted("no such file or directory".to_owned()))
+        );
     }
 
     #[test]
     fn excessive_output_is_reported() {
-        let too_much = Err("the command's output exceeds 16777216 bytes".to_owned());
-        assert_eq!(
-            command_output(None, too_much.clone(), Ok(String::new())),
-            too_much.map(|_: String| CommandOutput::default())
-        );
+        let too_much = ExecError::OutputTooLarge(MAX_OUTPUT_BYTES);
+        assert_eq!(too_much.to_string(), "the command's output exceeds 16777216 bytes");
+        assert_eq!(command_output(None, Err(too_much.clone()), Ok(String::new())), Err(too_much));
     }
 
     /// A permission error omits the pod's name, so that the user sees the error once instead of once per pod.
@@ -251,18 +288,16 @@ mod tests {
         };
         let results = async {
             let (api, _) = server(vec![forbidden("a-0"), forbidden("a-1")]).await;
-            let command = PodCommand {
-                container: "bini",
-                argv: vec!["true".to_owned()],
-                parse_response: |_| Err(String::new()),
-            };
-            let first =
-                run_argv(&api, ("tsdb", "a-0"), (command.container, &command.argv), "").await;
-            (first, run_argv(&api, ("tsdb", "a-1"), (command.container, &command.argv), "").await)
+            let target = |pod| ExecTarget { namespace: "tsdb", pod, container: "bini" };
+            let argv = ["true".to_owned()];
+            let first = run_argv(&api, target("a-0"), &argv, "").await;
+            (first, run_argv(&api, target("a-1"), &argv, "").await)
         };
         let (first, second) = tokio::task::LocalSet::new().run_until(results).await;
         assert_eq!(first, second);
-        assert!(first.is_err_and(|message| message.contains("`get,create` on `pods/exec`")));
+        assert!(
+            first.is_err_and(|error| error.to_string().contains("`get,create` on `pods/exec`"))
+        );
     }
 
     #[tokio::test]

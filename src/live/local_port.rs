@@ -105,22 +105,33 @@ async fn accept(api: &ApiClient, pods: &ListRequest, port: &LocalPort, report: &
     }
 }
 
+/// The reason why a local connection was closed.
+#[derive(Debug, thiserror::Error)]
+enum LocalConnectionError {
+    #[error(transparent)]
+    ListPods(#[from] ReadError),
+    #[error("no member is ready to serve clients")]
+    NoReadyMember,
+    #[error("{pod}: {cause}")]
+    Forward { pod: String, cause: String },
+}
+
 /// Forwards one connection until either side closes it.
 async fn forward_connection(
     api: &ApiClient,
     pods: &ListRequest,
     port: u16,
     mut local: TcpStream,
-) -> Result<(), String> {
-    let names =
-        port_forward::pod_names(api, pods, is_ready).await.map_err(|error| error.to_string())?;
+) -> Result<(), LocalConnectionError> {
+    let names = port_forward::pod_names(api, pods, is_ready).await?;
     let namespace = pods.namespace.as_deref().unwrap_or_default();
-    let mut last_error = "no member is ready to serve clients".to_owned();
+    let mut last_error = LocalConnectionError::NoReadyMember;
     for name in names.iter().take(MEMBERS_MAX) {
-        let mut forward = match open_forward(api, (namespace, name), port).await {
+        let failed = |cause| LocalConnectionError::Forward { pod: name.clone(), cause };
+        let mut forward = match open_forward(api, namespace, name, port).await {
             Ok(forward) => forward,
             Err(error) => {
-                last_error = format!("{name}: {}", error.message);
+                last_error = failed(error.to_string());
                 continue;
             }
         };
@@ -129,7 +140,7 @@ async fn forward_connection(
         let _ = copy_bidirectional(&mut local, &mut remote).await;
         let reason = port_forward::forward_error(&mut forward, port).await;
         forward.abort();
-        return reason.map_or(Ok(()), |reason| Err(format!("{name}: {reason}")));
+        return reason.map_or(Ok(()), |reason| Err(failed(reason)));
     }
     Err(last_error)
 }

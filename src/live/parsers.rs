@@ -60,5 +60,5 @@ pub fn ownership(managed: &Value, manifest: &Value) -> Option<Value> {
 
 /// Returns the reason why a Secret has no usable credentials, or `None` if it is valid.
 pub fn credentials_error(secret: &Value, engine: EngineKind) -> Option<String> {
-    database::login::read_logins(secret, engine).err()
+    database::login::read_logins(secret, engine).err().map(|defect| defect.to_string())
 }

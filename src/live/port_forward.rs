@@ -17,34 +17,29 @@ use crate::world::ReadError;
 /// How long to wait, after a port-forward closes, for the Kubernetes node to report the reason.
 const ERROR_TIMEOUT: Duration = Duration::from_millis(200);
 
-#[derive(Debug)]
-pub(super) struct ForwardError {
-    /// The error message, without a final period.
-    pub(super) message: String,
+/// A port-forward that the API server did not open.
+#[derive(Debug, thiserror::Error)]
+#[error("forwarding port {port}: {cause}")]
+pub(crate) struct ForwardError {
+    port: u16,
+    cause: String,
     /// True if the user is unauthenticated or lacks permission, so forwarding to any other pod would also fail.
     pub(super) is_forbidden: bool,
 }
 
 pub(super) async fn open_forward(
     api: &ApiClient,
-    (namespace, pod): (&str, &str),
+    namespace: &str,
+    pod: &str,
     port: u16,
 ) -> Result<Portforwarder, ForwardError> {
     let pods: Api<Pod> = Api::namespaced(api.client.clone(), namespace);
     pods.portforward(pod, &[port]).await.map_err(|error| {
-        let attributes = RequestAttributes {
-            verb: "get,create",
-            resource: "pods/portforward",
-            group: "",
-            namespace: Some(namespace),
-        };
+        let attributes = RequestAttributes::for_pod_stream("pods/portforward", Some(namespace));
         let api_error = ApiError::from_kube(&api.server, &error);
-        let message = format!("forwarding port {port}: {}", api_error.explain(&attributes));
-        let is_forbidden = match api_error {
-            ApiError::Status(failure) => matches!(failure.code, 401 | 403),
-            _ => false,
-        };
-        ForwardError { message, is_forbidden }
+        let is_forbidden =
+            matches!(&api_error, ApiError::Status(failure) if matches!(failure.code, 401 | 403));
+        ForwardError { port, cause: api_error.explain(&attributes), is_forbidden }
     })
 }
 

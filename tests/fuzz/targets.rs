@@ -298,7 +298,7 @@ fn nodes(bytes: &[u8]) {
             let (status, words, message) = rpc::encode_reply(list, &answer);
             assert_eq!((call.parse_response)(status, &words, &message).as_ref(), Ok(&answer));
         }
-        Err(error) => assert_printable("an odd answer", &wrap(&error, "", "")),
+        Err(error) => assert_printable("an odd answer", &wrap(&error.to_string(), "", "")),
     }
     let decommission = CALLS.call("node decommission 4").expect("a call");
     if let Some(text) = CALLS.decode_command(decommission.path, bytes) {
@@ -316,11 +316,13 @@ fn printed(bytes: &[u8]) {
     };
     let Request::Exec(command) = engine.request(status) else { panic!("a command") };
     let stdout = String::from_utf8_lossy(bytes).into_owned();
-    let answer =
-        match (command.parse_response)(&CommandOutput { stdout, ..CommandOutput::default() }) {
-            Ok(answer) => answer,
-            Err(error) => return assert_printable("an odd answer", &wrap(&error, "", "")),
-        };
+    let answer = match (command.parse_response)(&CommandOutput {
+        stdout,
+        ..CommandOutput::default()
+    }) {
+        Ok(answer) => answer,
+        Err(error) => return assert_printable("an odd answer", &wrap(&error.to_string(), "", "")),
+    };
     let Answer::ResultTable(table) = &answer else { panic!("a table") };
     assert!(table.rows.iter().all(|row| row.len() == table.columns.len()));
     // Every other query returns one row with `1` in each column.

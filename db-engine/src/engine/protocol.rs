@@ -1,7 +1,7 @@
 //! How tsinfra sends statements to a database member, logs in, and interprets the database's errors.
 
 use crate::engine::{HasEngineInfo, Unsupported};
-use crate::statement::{Answer, Statement};
+use crate::statement::{Answer, MalformedResponse, Statement};
 
 pub trait Protocol: HasEngineInfo {
     /// Builds the request for a statement. The [`Request`] variant selects the transport, and the transport adds the credentials.
@@ -75,7 +75,7 @@ pub enum Request {
 pub struct PodCommand {
     pub container: &'static str,
     pub argv: Vec<String>,
-    pub parse_response: fn(&CommandOutput) -> Result<Answer, String>,
+    pub parse_response: fn(&CommandOutput) -> Result<Answer, MalformedOutput>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -92,7 +92,7 @@ pub struct GrpcCall {
     /// The encoded request message, without the gRPC frame header.
     pub message: Vec<u8>,
     /// Parses the gRPC status code, status text and message. The message is empty unless the status is 0.
-    pub parse_response: fn(i64, &str, &[u8]) -> Result<Answer, String>,
+    pub parse_response: fn(i64, &str, &[u8]) -> Result<Answer, MalformedOutput>,
 }
 
 #[derive(Clone, Debug)]
@@ -102,7 +102,22 @@ pub struct HttpRequest {
     pub body: String,
     /// Parses the HTTP status and body. An error means that the response is not from the database, so the statement's outcome is
     /// unknown.
-    pub parse_response: fn(u16, &[u8]) -> Result<Answer, String>,
+    pub parse_response: fn(u16, &[u8]) -> Result<Answer, MalformedResponse>,
+}
+
+/// The output of a gRPC call or a command that cannot be parsed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MalformedOutput {
+    #[error("cannot decode {message}: {cause}")]
+    Protobuf { message: &'static str, cause: prost::DecodeError },
+    #[error("the command printed no CSV table")]
+    NoTable,
+    #[error("invalid CSV output: a row has {values} values, expected {columns}")]
+    RowLength { values: usize, columns: usize },
+    #[error("invalid CSV output: unexpected character after a closing quote")]
+    TextAfterQuote,
+    #[error("invalid CSV output: unterminated quote")]
+    UnterminatedQuote,
 }
 
 /// Rejects a password with a colon, because the REST services split credentials at every colon (`AuthorizationFilter.java` of

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::database_change::{DatabaseChange, DatabaseCondition};
-use crate::engine::{CommandOutput, PodCommand, Topology, host};
+use crate::engine::{CommandOutput, MalformedOutput, PodCommand, Topology, host};
 use crate::iotdb::backup::sql;
 use crate::iotdb::databases::is_tree_model;
 use crate::statement::{Answer, Recipient, Statement};
@@ -159,7 +159,7 @@ pub(super) fn script_argv(
     )
 }
 
-fn parse_response(output: &CommandOutput) -> Result<Answer, String> {
+fn parse_response(output: &CommandOutput) -> Result<Answer, MalformedOutput> {
     Ok(match output.exit_code {
         0 => Answer::Accepted,
         code => Answer::Refused { code, message: output.stderr.trim().to_owned() },

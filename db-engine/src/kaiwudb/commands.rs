@@ -11,15 +11,16 @@ use jiff::{SignedDuration, Unit};
 use serde_json::Value;
 
 use crate::engine::{
-    CommandOutput, MemberState, PodCommand, ResponseError, Topology, TopologyMember,
+    CommandOutput, MalformedOutput, MemberState, PodCommand, ResponseError, Topology,
+    TopologyMember,
 };
 use crate::kaiwudb::dialect::ServerBinary;
-use crate::kaiwudb::nodes::ListedNode;
+use crate::kaiwudb::nodes::{self, ListedNode};
 use crate::kaiwudb::queries::{KaiwudbStatus, RangeHealth, count, flag};
 use crate::kaiwudb::rpc::{ALREADY_INITIALIZED, COLUMNS};
 use crate::kaiwudb::workload::PORT;
 use crate::kaiwudb::zones::Zone;
-use crate::kaiwudb::{csv, databases, nodes};
+use crate::kaiwudb::{csv, databases};
 use crate::rows::Rows;
 use crate::statement::{Answer, QuerySpec, Statement};
 use crate::topology::strip_port;
@@ -93,7 +94,7 @@ const DECOMMISSIONING: &str = "decommissioning";
 /// How long after a node starts the range metrics may be stale: two 10 s reporting intervals, as nodes are not synchronized.
 const METRICS_WARMUP: SignedDuration = SignedDuration::from_secs(20);
 
-type OutputParser = fn(&CommandOutput) -> Result<Answer, String>;
+type OutputParser = fn(&CommandOutput) -> Result<Answer, MalformedOutput>;
 
 /// Returns the CLI command that runs a statement in a pod, or `None` if the statement is SQL.
 pub(super) fn command(program: &ServerBinary, text: &str) -> Option<PodCommand> {
@@ -115,14 +116,14 @@ pub(super) fn command(program: &ServerBinary, text: &str) -> Option<PodCommand> 
     Some(PodCommand { container: program.container, argv, parse_response })
 }
 
-fn read_table(output: &CommandOutput) -> Result<Answer, String> {
+fn read_table(output: &CommandOutput) -> Result<Answer, MalformedOutput> {
     match output.exit_code {
         0 => csv::parse_table(&output.stdout).map(Answer::ResultTable),
         _ => Ok(error_response(output)),
     }
 }
 
-fn read_done(output: &CommandOutput) -> Result<Answer, String> {
+fn read_done(output: &CommandOutput) -> Result<Answer, MalformedOutput> {
     let was_initialized = ALREADY_INITIALIZED.iter().any(|words| output.stderr.contains(words));
     Ok(if output.exit_code == 0 || was_initialized {
         Answer::Accepted

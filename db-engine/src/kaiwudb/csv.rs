@@ -1,37 +1,37 @@
 //! Parser for the output of commands that run with `--format=csv`.
+//!
+//! The `csv` crate does not fit: it accepts truncated quotes, and reads on past an empty line.
 
 use serde_json::{Value, json};
 
+use crate::engine::MalformedOutput;
 use crate::statement::ResultTable;
 
 /// Parses a header line and the rows after it. Text after the first empty line is ignored.
 ///
 /// # Errors
-/// A message if the text is empty or is not valid CSV.
-pub fn parse_table(text: &str) -> Result<ResultTable, String> {
+/// The text is empty or is not valid CSV.
+pub fn parse_table(text: &str) -> Result<ResultTable, MalformedOutput> {
     let mut rest = text.trim_start_matches(['\r', '\n']);
     let mut records: Vec<Vec<String>> = Vec::new();
     while !rest.is_empty() && !rest.starts_with(['\r', '\n']) {
         let (record, after) = record(rest)?;
         let columns = records.first().map_or(record.len(), Vec::len);
         if record.len() != columns {
-            return Err(format!(
-                "invalid CSV output: a row has {} values, expected {columns}",
-                record.len()
-            ));
+            return Err(MalformedOutput::RowLength { values: record.len(), columns });
         }
         records.push(record);
         rest = after;
     }
     let mut records = records.into_iter();
-    let columns = records.next().ok_or("the command printed no CSV table")?;
+    let columns = records.next().ok_or(MalformedOutput::NoTable)?;
     let row =
         |record: Vec<String>| -> Vec<Value> { record.iter().map(|field| json!(field)).collect() };
     Ok(ResultTable { columns, rows: records.map(row).collect() })
 }
 
 /// Parses one record, and returns its values and the remaining text.
-fn record(text: &str) -> Result<(Vec<String>, &str), String> {
+fn record(text: &str) -> Result<(Vec<String>, &str), MalformedOutput> {
     let (mut values, mut rest) = (Vec::new(), text);
     loop {
         let (value, after) = match rest.strip_prefix('"') {
@@ -48,9 +48,7 @@ fn record(text: &str) -> Result<(Vec<String>, &str), String> {
             Some(next) => rest = next,
             None if after.is_empty() => return Ok((values, after)),
             None => {
-                let next = after
-                    .strip_prefix('\n')
-                    .ok_or("invalid CSV output: unexpected character after a closing quote")?;
+                let next = after.strip_prefix('\n').ok_or(MalformedOutput::TextAfterQuote)?;
                 return Ok((values, next));
             }
         }
@@ -58,10 +56,10 @@ fn record(text: &str) -> Result<(Vec<String>, &str), String> {
 }
 
 /// Parses a quoted value up to its closing quote. Two quotes in a row are an escaped quote.
-fn parse_quoted(text: &str) -> Result<(String, &str), String> {
+fn parse_quoted(text: &str) -> Result<(String, &str), MalformedOutput> {
     let (mut value, mut rest) = (String::new(), text);
     loop {
-        let (part, after) = rest.split_once('"').ok_or("invalid CSV output: unterminated quote")?;
+        let (part, after) = rest.split_once('"').ok_or(MalformedOutput::UnterminatedQuote)?;
         value.push_str(part);
         match after.strip_prefix('"') {
             Some(next) => (value, rest) = (value + "\"", next),

@@ -5,7 +5,7 @@
 use prost::Message as _;
 use serde_json::{Value, json};
 
-use crate::engine::GrpcCall;
+use crate::engine::{GrpcCall, MalformedOutput};
 use crate::kaiwudb::decommission::ALLOCATE;
 use crate::statement::{Answer, ResultTable};
 
@@ -165,12 +165,13 @@ impl GrpcPaths {
     }
 }
 
-fn read_nodes(status: i64, text: &str, message: &[u8]) -> Result<Answer, String> {
+fn read_nodes(status: i64, text: &str, message: &[u8]) -> Result<Answer, MalformedOutput> {
     if status != 0 {
         return read_status(status, text, message);
     }
     let nodes = DecommissionStatusResponse::decode(message);
-    let nodes = nodes.map_err(|error| format!("cannot decode the node list: {error}"))?;
+    let nodes =
+        nodes.map_err(|cause| MalformedOutput::Protobuf { message: "the node list", cause })?;
     let columns = COLUMNS.map(str::to_owned).to_vec();
     Ok(Answer::ResultTable(ResultTable {
         columns,
@@ -179,13 +180,15 @@ fn read_nodes(status: i64, text: &str, message: &[u8]) -> Result<Answer, String>
 }
 
 /// Parses the allocator's result for a range from the range's leaseholder. Other nodes report only that they lack the lease.
-fn read_enqueued(status: i64, text: &str, message: &[u8]) -> Result<Answer, String> {
+fn read_enqueued(status: i64, text: &str, message: &[u8]) -> Result<Answer, MalformedOutput> {
     if status != 0 {
         return read_status(status, text, message);
     }
     let response = EnqueueRangeResponse::decode(message);
-    let response =
-        response.map_err(|error| format!("cannot decode the allocator's response: {error}"))?;
+    let response = response.map_err(|cause| MalformedOutput::Protobuf {
+        message: "the allocator's response",
+        cause,
+    })?;
     let is_leaseholder = |at: &&EnqueueRangeDetails| !at.error.ends_with(NOT_LEASEHOLDER);
     let errors = response.details.iter().filter(is_leaseholder).map(|at| vec![json!(at.error)]);
     Ok(Answer::ResultTable(ResultTable {
@@ -194,14 +197,14 @@ fn read_enqueued(status: i64, text: &str, message: &[u8]) -> Result<Answer, Stri
     }))
 }
 
-fn read_status(status: i64, text: &str, _message: &[u8]) -> Result<Answer, String> {
+fn read_status(status: i64, text: &str, _message: &[u8]) -> Result<Answer, MalformedOutput> {
     Ok(match status {
         0 => Answer::Accepted,
         code => Answer::Refused { code, message: text.to_owned() },
     })
 }
 
-fn read_bootstrap(status: i64, text: &str, message: &[u8]) -> Result<Answer, String> {
+fn read_bootstrap(status: i64, text: &str, message: &[u8]) -> Result<Answer, MalformedOutput> {
     if ALREADY_INITIALIZED.iter().any(|known_error| text.contains(known_error)) {
         Ok(Answer::Accepted)
     } else {

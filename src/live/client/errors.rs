@@ -143,7 +143,12 @@ pub(crate) struct RequestAttributes<'a> {
     pub(crate) namespace: Option<&'a str>,
 }
 
-impl RequestAttributes<'_> {
+impl<'a> RequestAttributes<'a> {
+    /// Returns the attributes of a request to `pods/exec` or `pods/portforward`.
+    pub(crate) fn for_pod_stream(resource: &'a str, namespace: Option<&'a str>) -> Self {
+        Self { verb: "get,create", resource, group: "", namespace }
+    }
+
     /// Returns advice on the role to request from an administrator.
     fn grant_advice(&self) -> String {
         let role = match self.namespace {

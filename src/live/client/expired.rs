@@ -1,7 +1,5 @@
 //! Detects an expired client certificate. The API server rejects one with a plain 401, which does not show the cause.
 
-use std::fmt;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kube::Config;
@@ -10,7 +8,11 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage};
 
 /// The error for a request that the server rejected, if its client certificate has expired.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the client certificate in the kubeconfig expired at {0}; get a new kubeconfig from the \
+     Kubernetes administrator, or select different credentials with --kubeconfig or --context"
+)]
 pub(crate) struct ExpiredClientCertificate(jiff::Timestamp);
 
 impl ExpiredClientCertificate {
@@ -32,16 +34,3 @@ impl ExpiredClientCertificate {
         }
     }
 }
-
-impl fmt::Display for ExpiredClientCertificate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "the client certificate in the kubeconfig expired at {}; get a new kubeconfig from the Kubernetes \
-             administrator, or select different credentials with --kubeconfig or --context",
-            self.0
-        )
-    }
-}
-
-impl std::error::Error for ExpiredClientCertificate {}

@@ -4,10 +4,12 @@ use db_engine::engine::{GrpcCall, Request};
 use db_engine::statement::{Answer, Mode};
 
 use super::credentials::DatabaseCredentials;
+use super::errors::ConnectionError;
 use super::grpc::GrpcConnection;
 use super::http::HttpConnection;
 use super::idle::IdleConnection;
 use super::postgres::SqlConnection;
+use super::request_log::LoggedStatement;
 use super::transport::MemberChannel;
 
 /// The HTTP, SQL and gRPC connections to one database pod. Each connection uses a separate stream.
@@ -39,7 +41,7 @@ impl<'a> MemberConnections<'a> {
         &mut self,
         request: &Request,
         login: &DatabaseCredentials,
-    ) -> Result<(), String> {
+    ) -> Result<(), ConnectionError> {
         match request {
             Request::Http(_) => self.http().await.map(|_| ()),
             Request::Sql(_) => self.sql(login).await.map(|_| ()),
@@ -48,37 +50,37 @@ impl<'a> MemberConnections<'a> {
         }
     }
 
-    /// Sends a request and parses the response. `log_text` is the request's text in the debug log, and `log_response` allows
-    /// logging the response.
+    /// Sends a request and parses the response.
     pub(super) async fn exchange(
         &mut self,
-        (request, mode): (Request, Mode),
+        request: Request,
+        mode: Mode,
         login: &DatabaseCredentials,
-        (log_text, log_response): (&str, bool),
-    ) -> Result<Answer, String> {
+        logged: LoggedStatement<'_>,
+    ) -> Result<Answer, ConnectionError> {
         let log = self.channel.log.clone();
         let (entry, answer) = match request {
             Request::Http(request) => {
                 let read_answer = request.parse_response;
                 let http = self.http().await?;
-                let (status, body) = http.post(request, login, (log_text, log_response)).await?;
-                return read_answer(status, &body);
+                let (status, body) = http.post(request, login, logged).await?;
+                return Ok(read_answer(status, &body)?);
             }
             Request::Sql(text) => {
-                let entry = log.start_entry(("SQL", ""), log_text, login);
+                let entry = log.start_entry("SQL", "", logged.text, login);
                 (entry, self.run_sql(&text, mode, login).await)
             }
             Request::Grpc(call) => {
-                let entry = log.start_entry(("gRPC", call.path), log_text, login);
+                let entry = log.start_entry("gRPC", call.path, logged.text, login);
                 (entry, self.call(&call).await)
             }
             Request::Exec(command) => {
-                let entry = log.start_entry(("command", ""), log_text, login);
+                let entry = log.start_entry("command", "", logged.text, login);
                 let output = self.channel.run(&command).await;
-                (entry, output.and_then(|output| (command.parse_response)(&output)))
+                (entry, output.and_then(|output| Ok((command.parse_response)(&output)?)))
             }
         };
-        log.finish_entry(entry, &answer, log_response);
+        log.finish_entry(entry, &answer, logged.shows_response);
         answer
     }
 
@@ -97,7 +99,7 @@ impl<'a> MemberConnections<'a> {
         self.channel.forward_error().await
     }
 
-    async fn http(&mut self) -> Result<&mut HttpConnection, String> {
+    async fn http(&mut self) -> Result<&mut HttpConnection, ConnectionError> {
         let http = match self.http.take() {
             Some(http) => http,
             None => HttpConnection::connect(self.channel.next_stream().await?).await?,
@@ -105,7 +107,7 @@ impl<'a> MemberConnections<'a> {
         Ok(self.http.insert(http))
     }
 
-    async fn grpc(&mut self) -> Result<&mut GrpcConnection, String> {
+    async fn grpc(&mut self) -> Result<&mut GrpcConnection, ConnectionError> {
         let grpc = match self.grpc.take() {
             Some(grpc) => grpc,
             None => GrpcConnection::connect(self.channel.next_stream().await?).await?,
@@ -113,7 +115,7 @@ impl<'a> MemberConnections<'a> {
         Ok(self.grpc.insert(grpc))
     }
 
-    async fn call(&mut self, call: &GrpcCall) -> Result<Answer, String> {
+    async fn call(&mut self, call: &GrpcCall) -> Result<Answer, ConnectionError> {
         self.grpc().await?.call(call).await
     }
 
@@ -122,7 +124,7 @@ impl<'a> MemberConnections<'a> {
         text: &str,
         mode: Mode,
         login: &DatabaseCredentials,
-    ) -> Result<Answer, String> {
+    ) -> Result<Answer, ConnectionError> {
         match self.sql(login).await? {
             Ok(sql) => sql.execute(text, mode).await,
             Err(rejection) => Ok(rejection.clone()),
@@ -132,7 +134,7 @@ impl<'a> MemberConnections<'a> {
     async fn sql(
         &mut self,
         login: &DatabaseCredentials,
-    ) -> Result<&mut Result<SqlConnection, Answer>, String> {
+    ) -> Result<&mut Result<SqlConnection, Answer>, ConnectionError> {
         let sql = match self.sql.take() {
             Some(sql) => sql,
             None => SqlConnection::connect(self.channel.next_stream().await?, login).await?,

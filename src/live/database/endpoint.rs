@@ -15,9 +15,9 @@ use db_engine::kaiwudb::{settings, workload};
 use db_engine::statement::{Answer, Statement};
 use serde_json::{Value, json};
 
+use super::errors::{MEMBER_TIMEOUT, QueryError};
 use super::execute::send_to_member;
 use super::login::LoginCandidates;
-use super::query_error::{MEMBER_TIMEOUT, QueryError};
 use super::transport::Transport;
 use super::{DatabaseQuery, Session};
 use crate::live::client::request::ApiClient;
@@ -39,7 +39,7 @@ impl Endpoint {
         let engine = driver(EngineKind::Kaiwudb(KaiwudbVariant::Kwdb));
         let Self { api, scope, logins, transports } = self;
         let read = async |_: &mut Session<'_>, answers: Vec<Answer>, _| {
-            engine.read_topology(&answers).map_err(|error| QueryError::from(error.to_string()))
+            engine.read_topology(&answers).map_err(QueryError::member)
         };
         let query = DatabaseQuery { api, scope, transports, logins };
         query

@@ -11,10 +11,8 @@ use db_engine::engine::{Login, Protocol};
 use db_engine::statement::{Answer, HIDDEN, Mode, Statement};
 use tokio::time::timeout;
 
+use super::errors::{MEMBER_TIMEOUT, MEMBERS_MAX, QueryError, summarize_errors, timeout_error};
 use super::login::{LoginCandidates, logins};
-use super::query_error::{
-    MEMBER_TIMEOUT, MEMBERS_MAX, QueryError, summarize_errors, timeout_error,
-};
 use super::secret_settings;
 use super::session::Session;
 use super::transport::{MemberChannel, Transport, transports};
@@ -38,9 +36,10 @@ pub(crate) async fn execute(
     let operation = format!("sending `{}`", statement.redacted());
     let denied = |why: String| WriteError::Denied(format!("{operation}: {why}"));
     let transports = transports(api, scope).await.map_err(|error| denied(error.to_string()))?;
-    let logins = logins(api, scope).await.map_err(denied)?;
-    let statement =
-        &secret_settings::insert_secrets(api, scope, statement).await.map_err(denied)?;
+    let logins = logins(api, scope).await.map_err(|error| denied(error.to_string()))?;
+    let statement = &secret_settings::insert_secrets(api, scope, statement)
+        .await
+        .map_err(|error| denied(error.to_string()))?;
     let mut failures = Vec::new();
     let is_recipient =
         |transport: &&Transport| statement.recipient.includes(transport.name(), member);
@@ -138,9 +137,7 @@ pub(super) async fn send_on_session(
 ) -> Result<Answer, QueryError> {
     let sets_password = session.engine.set_password(HIDDEN).as_ref() == Some(statement);
     if sets_password && !logins.has_password() {
-        return Err(QueryError::AllMembers(
-            "the credentials Secret does not exist".to_owned().into(),
-        ));
+        return Err(QueryError::all_members("the credentials Secret does not exist"));
     }
     // The password is already set, or the Secret names a user whose password tsinfra does not manage.
     if sets_password && session.has_declared_login() {
@@ -149,9 +146,7 @@ pub(super) async fn send_on_session(
     let completed = logins.with_password(session.engine, statement);
     session.prepare(&completed).await?;
     if is_past_deadline() {
-        return Err(QueryError::AllMembers(
-            "timed out before the statement could be sent".to_owned().into(),
-        ));
+        return Err(QueryError::all_members("timed out before the statement could be sent"));
     }
     sent.set(true);
     let answer = session.send_redacted(&completed, &statement.redacted()).await;
@@ -159,8 +154,13 @@ pub(super) async fn send_on_session(
         // IoTDB's login cache may accept the old password for hours, so the next login must try the new password first.
         logins.remember(Login::Declared);
     }
-    let answer =
-        answer.map_err(|why| if sets_password { logins.redact_error(why) } else { why })?;
+    let answer = answer.map_err(|error| {
+        if sets_password {
+            QueryError::member(logins.redact_error(error.to_string()))
+        } else {
+            error
+        }
+    })?;
     Ok(logins.redact_password(answer))
 }
 
@@ -201,7 +201,7 @@ mod tests {
                 open_probed_session(opened, driver(engine), &logins, &remove, limit).await?;
             send_on_session(session, &logins, &remove, &sent, || past_deadline).await
         };
-        let result = result.await.map_err(QueryError::into_message);
+        let result = result.await.map_err(|error| error.to_string());
         (result, sent.get(), member_task.await.expect("the member received the request"))
     }
 

@@ -11,9 +11,9 @@ use hyper_util::rt::TokioExecutor;
 use percent_encoding::percent_decode;
 use tokio::task::AbortHandle;
 
+use super::errors::ConnectionError;
 use super::http::read_body;
 use super::stream::{MemberStream, Origin};
-use crate::wording::with_causes;
 
 pub(super) struct GrpcConnection {
     sender: SendRequest<Full<Bytes>>,
@@ -25,33 +25,33 @@ impl GrpcConnection {
     /// Performs the HTTP/2 handshake on an open stream, after the TLS handshake if one is needed.
     pub(super) async fn connect(
         MemberStream { stream, origin, tls, .. }: MemberStream,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ConnectionError> {
         let stream = match tls {
             Some(tls) => tls.handshake(stream, Some("h2")).await?,
             None => stream,
         };
         let connected = handshake(TokioExecutor::new(), stream).await;
-        let (sender, connection) = connected.map_err(|error| with_causes(&error))?;
+        let (sender, connection) = connected.map_err(ConnectionError::io_with_causes)?;
         let task = tokio::spawn(connection).abort_handle();
         Ok(Self { sender, task, origin })
     }
 
-    pub(super) async fn call(&mut self, call: &GrpcCall) -> Result<Answer, String> {
+    pub(super) async fn call(&mut self, call: &GrpcCall) -> Result<Answer, ConnectionError> {
         let Origin { host, prefix } = &self.origin;
         let request = Request::post(format!("http://{host}{prefix}{}", call.path))
             .header(CONTENT_TYPE, "application/grpc")
             .header(TE, "trailers")
             .body(Full::new(encode_frame(&call.message)?))
-            .map_err(|error| error.to_string())?;
-        self.sender.ready().await.map_err(|error| with_causes(&error))?;
+            .map_err(ConnectionError::io)?;
+        self.sender.ready().await.map_err(ConnectionError::io_with_causes)?;
         let response = self.sender.send_request(request).await;
-        let (head, body) = response.map_err(|error| with_causes(&error))?.into_parts();
+        let (head, body) = response.map_err(ConnectionError::io_with_causes)?.into_parts();
         let body = read_body(body).await?;
         let trailers = body.trailers().cloned().unwrap_or_default();
         let body = body.to_bytes();
         // A call that fails immediately has its status in the headers instead of the trailers.
         let header = |name| trailers.get(name).or_else(|| head.headers.get(name));
-        let malformed = |why| MalformedResponse::new(head.status.as_u16(), why, &body).to_string();
+        let malformed = |why| MalformedResponse::new(head.status.as_u16(), why, &body);
         let status = header("grpc-status").and_then(|status| status.to_str().ok()?.parse().ok());
         let status: i64 = status.ok_or_else(|| malformed("the response has no gRPC status"))?;
         let status_text =
@@ -63,7 +63,7 @@ impl GrpcConnection {
                 .ok_or_else(|| malformed("the response is not a single gRPC message"))?,
             _ => b"",
         };
-        (call.parse_response)(status, &status_text, message)
+        Ok((call.parse_response)(status, &status_text, message)?)
     }
 }
 
@@ -74,9 +74,8 @@ impl Drop for GrpcConnection {
 }
 
 /// Prefixes a message with the gRPC frame header: a zero compression flag and the length.
-fn encode_frame(message: &[u8]) -> Result<Bytes, String> {
-    let length =
-        u32::try_from(message.len()).map_err(|_| "the gRPC request is too large".to_owned())?;
+fn encode_frame(message: &[u8]) -> Result<Bytes, ConnectionError> {
+    let length = u32::try_from(message.len()).map_err(|_| ConnectionError::RequestTooLarge)?;
     Ok([&[0], &length.to_be_bytes()[..], message].concat().into())
 }
 
@@ -92,7 +91,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
-    use crate::live::database::http::RESPONSE_BYTES_MAX;
+    use crate::live::database::errors::RESPONSE_BYTES_MAX;
     use crate::live::database::scripted::{GrpcReply, grpc_member};
     use crate::live::database::transport::MemberChannel;
 
@@ -117,7 +116,7 @@ mod tests {
     ) -> Result<String, String> {
         let (ours, _member_task) = grpc_member(answer);
         let call = GrpcCall { message: message.to_vec(), ..CALL };
-        let answer = connect(ours).await.call(&call).await?;
+        let answer = connect(ours).await.call(&call).await.map_err(|error| error.to_string())?;
         Ok(Statement::new("it", Mode::Change).check_accepted(answer).expect_err("an error message"))
     }
 
@@ -156,7 +155,7 @@ mod tests {
                 let _ = theirs.read(&mut [0; 4096]).await;
                 let _ = theirs.write_all(answer.as_bytes()).await;
             });
-            let error = connect(ours).await.call(&CALL).await.expect_err("no response");
+            let error = connect(ours).await.call(&CALL).await.expect_err("no response").to_string();
             assert!(!error.is_empty(), "{error}");
         }
     }

@@ -9,11 +9,9 @@ use hyper::{Method, Request, Response};
 use tokio::task::AbortHandle;
 
 use super::credentials::DatabaseCredentials;
-use super::request_log::MemberLog;
+use super::errors::{ConnectionError, RESPONSE_BYTES_MAX};
+use super::request_log::{LoggedStatement, MemberLog};
 use super::stream::{MemberStream, Origin};
-
-/// The maximum size of a database's response, in bytes. A cluster with 1,000 members needs 1% of the limit.
-pub(super) const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 pub(super) struct HttpConnection {
     sender: SendRequest<Full<Bytes>>,
@@ -25,20 +23,18 @@ pub(super) struct HttpConnection {
 impl HttpConnection {
     pub(super) async fn connect(
         MemberStream { stream, origin, log, .. }: MemberStream,
-    ) -> Result<Self, String> {
-        let (sender, connection) = handshake(stream).await.map_err(|error| error.to_string())?;
+    ) -> Result<Self, ConnectionError> {
+        let (sender, connection) = handshake(stream).await.map_err(ConnectionError::io)?;
         let task = tokio::spawn(connection).abort_handle();
         Ok(Self { sender, task, origin, log })
     }
 
-    /// Sends a POST request. `log_text` is the request's text in the debug log, and `log_response` allows logging the response
-    /// body.
     pub(super) async fn post(
         &mut self,
         http_request: HttpRequest,
         login: &DatabaseCredentials,
-        (log_text, log_response): (&str, bool),
-    ) -> Result<(u16, Bytes), String> {
+        logged: LoggedStatement<'_>,
+    ) -> Result<(u16, Bytes), ConnectionError> {
         let request = Request::builder()
             .method(Method::POST)
             .uri(format!("{}{}", self.origin.prefix, http_request.path))
@@ -47,17 +43,17 @@ impl HttpConnection {
             .header(AUTHORIZATION, login.header())
             .body(Full::new(Bytes::from(http_request.body)))
             // The original error could quote the `Authorization` header.
-            .map_err(|_| "cannot build an HTTP request with these credentials".to_owned())?;
-        let summary = format!("POST {}{} `{log_text}`", self.log.address, http_request.path);
-        self.exchange(request, summary, log_response).await
+            .map_err(|_| ConnectionError::InvalidCredentials)?;
+        let summary = format!("POST {}{} `{}`", self.log.address, http_request.path, logged.text);
+        self.exchange(request, summary, logged.shows_response).await
     }
 
     /// Sends a GET request without credentials. The response body is not logged, because metrics pages are too long.
-    pub(super) async fn get(&mut self, path: &str) -> Result<(u16, Bytes), String> {
+    pub(super) async fn get(&mut self, path: &str) -> Result<(u16, Bytes), ConnectionError> {
         let request = Request::get(format!("{}{path}", self.origin.prefix))
             .header(HOST, &self.origin.host)
             .body(Full::default())
-            .map_err(|error| error.to_string())?;
+            .map_err(ConnectionError::io)?;
         let summary = format!("GET {}{path}", self.log.address);
         self.exchange(request, summary, false).await
     }
@@ -67,12 +63,12 @@ impl HttpConnection {
         request: Request<Full<Bytes>>,
         summary: String,
         log_response: bool,
-    ) -> Result<(u16, Bytes), String> {
+    ) -> Result<(u16, Bytes), ConnectionError> {
         let entry = self.log.trace.start_entry(summary, request.headers(), b"");
         let response = match self.send(request).await {
             Ok(response) => response,
             Err(error) => {
-                entry.fail(&error);
+                entry.fail(&error.to_string());
                 return Err(error);
             }
         };
@@ -82,26 +78,24 @@ impl HttpConnection {
         Ok((head.status.as_u16(), body))
     }
 
-    async fn send(&mut self, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, String> {
-        self.sender.ready().await.map_err(|error| error.to_string())?;
-        let response =
-            self.sender.send_request(request).await.map_err(|error| error.to_string())?;
+    async fn send(
+        &mut self,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response<Bytes>, ConnectionError> {
+        self.sender.ready().await.map_err(ConnectionError::io)?;
+        let response = self.sender.send_request(request).await.map_err(ConnectionError::io)?;
         let (head, body) = response.into_parts();
         Ok(Response::from_parts(head, read_body(body).await?.to_bytes()))
     }
 }
 
 /// Reads an entire response body, up to [`RESPONSE_BYTES_MAX`].
-pub(super) async fn read_body(body: Incoming) -> Result<Collected<Bytes>, String> {
+pub(super) async fn read_body(body: Incoming) -> Result<Collected<Bytes>, ConnectionError> {
     let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
     body.map_err(|error| match error.downcast_ref::<LengthLimitError>() {
-        Some(_) => oversize_error(),
-        None => error.to_string(),
+        Some(_) => ConnectionError::ResponseTooLarge,
+        None => ConnectionError::io(error),
     })
-}
-
-pub(super) fn oversize_error() -> String {
-    format!("the response exceeds {RESPONSE_BYTES_MAX} bytes")
 }
 
 impl Drop for HttpConnection {

@@ -5,14 +5,12 @@ use std::sync::PoisonError;
 
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
-use db_engine::engine::{
-    Login, Unsupported, {self},
-};
+use db_engine::engine::{self, Login, Unsupported};
 use db_engine::statement::{Answer, HIDDEN, Statement};
 use serde_json::Value;
 
 use super::credentials::{DatabaseCredentials, LoginCache};
-use super::secret;
+use super::secret::{self, SecretDefect, SecretReadError};
 use crate::live::client::request::ApiClient;
 use crate::observed::DatabaseScope;
 
@@ -121,17 +119,19 @@ fn leaks_password(text: &str, password: &str) -> bool {
 pub(super) async fn logins<'a>(
     api: &'a ApiClient,
     scope: &DatabaseScope,
-) -> Result<LoginCandidates<'a>, String> {
+) -> Result<LoginCandidates<'a>, SecretReadError> {
     let (user, password) = driver(scope.engine).info().default_login;
     let default = LoginCandidates::new(user, password);
     let Some(name) = &scope.credentials else { return Ok(default) };
-    let (address, secret) = match secret::read(api, scope, (name, "credentials")).await {
-        Err(_) if scope.generates_password && secret::is_missing(api, scope, name).await => {
+    let parse = |secret: &Value| read_logins(secret, scope.engine);
+    let read = match secret::read(api, secret::key(scope, name), "credentials", parse).await {
+        Err(SecretReadError::Unreadable { secret, .. })
+            if scope.generates_password && api.find(&secret).await == Ok(None) =>
+        {
             return Ok(LoginCandidates { origin: Login::VendorDefault, ..default });
         }
         read => read?,
     };
-    let read = read_logins(&secret, scope.engine).map_err(|why| format!("{address} {why}"))?;
     let cluster_key = (scope.namespace.clone(), scope.cluster.clone());
     Ok(LoginCandidates { cache_entry: Some((&api.last_login, cluster_key)), ..read })
 }
@@ -142,21 +142,20 @@ pub(crate) async fn validate_credentials(
     api: &ApiClient,
     scope: &DatabaseScope,
 ) -> Option<Unsupported> {
-    let name = scope.credentials.as_ref()?;
-    let (address, secret) = secret::read(api, scope, (name, "credentials")).await.ok()?;
-    let Unsupported { reason, help } = check_secret(&secret, scope.engine)?;
-    Some(Unsupported { reason: format!("{address} {reason}"), help })
+    let key = secret::key(scope, scope.credentials.as_ref()?);
+    let check = |secret: &Value| Ok(check_secret(secret, scope.engine));
+    let Unsupported { reason, help } =
+        secret::read(api, key.clone(), "credentials", check).await.ok()??;
+    Some(Unsupported { reason: format!("{key} {reason}"), help })
 }
 
 /// Returns the problem with a credentials Secret, if any. The reason is worded to follow the Secret's name, as in "has no key".
 fn check_secret(secret: &Value, engine: EngineKind) -> Option<Unsupported> {
     let password = match read_logins(secret, engine) {
         Ok(logins) => logins.password?,
-        Err(why) => {
-            return Some(Unsupported::new(
-                why,
-                "re-create the Secret with the keys `user` and `password`",
-            ));
+        Err(defect) => {
+            let help = "re-create the Secret with the keys `user` and `password`";
+            return Some(Unsupported::new(defect.to_string(), help));
         }
     };
     let Unsupported { reason, help } = driver(engine).check_password(&password).err()?;
@@ -168,25 +167,18 @@ fn check_secret(secret: &Value, engine: EngineKind) -> Option<Unsupported> {
 pub(crate) fn read_logins(
     secret: &Value,
     engine: EngineKind,
-) -> Result<LoginCandidates<'static>, String> {
-    let untrimmed = |key: &str| {
-        String::from_utf8(secret::decode_key(secret, key)?)
-            .map_err(|_| format!("has invalid UTF-8 in key `{key}`"))
-    };
-    // `--from-file` often adds a trailing newline, which is never intended.
-    let trimmed = |text: &str| text.trim_end_matches(['\r', '\n']).to_owned();
-    let text = |key: &str| untrimmed(key).map(|text| trimmed(&text));
-    let (user, raw_password) = (text("user")?, untrimmed("password")?);
-    let password = trimmed(&raw_password);
+) -> Result<LoginCandidates<'static>, SecretDefect> {
+    let text = |key: &str| secret::decode_line(secret, key);
+    let (user, password) = (text("user")?, text("password")?);
     let declared = DatabaseCredentials::new(&user, &password);
     let mut fallbacks = Vec::new();
     let (default_user, default) = driver(engine).info().default_login;
     if user == default_user && driver(engine).set_password(HIDDEN).is_some() {
         // Members receive the untrimmed value, so they would use a different password than tsinfra.
-        if driver(engine).members_receive_password() && raw_password.ends_with('\n') {
-            return Err("has a trailing newline in `password`, which the members would treat as part of the password. \
-                 Re-create the Secret with --from-literal, or from a file without a trailing newline"
-                .to_owned());
+        if driver(engine).members_receive_password()
+            && secret::decode_text(secret, "password")?.ends_with('\n')
+        {
+            return Err(SecretDefect::TrailingNewline);
         }
         if !secret["data"][PREVIOUS_KEY].is_null() {
             fallbacks
@@ -234,9 +226,12 @@ mod tests {
         let logins = read(&good).expect("valid credentials");
         assert_eq!(headers(&logins), [(Login::Declared, "ana:pw".to_owned())]);
         let incomplete = json!({ "data": { "user": encode("ana") } });
-        assert_eq!(read(&incomplete).err().as_deref(), Some("has no key `password`"));
+        assert_eq!(
+            read(&incomplete).err().map(|defect| defect.to_string()).as_deref(),
+            Some("has no key `password`")
+        );
         let invalid = json!({ "data": { "user": "swordfish!", "password": encode("x") } });
-        let why = read(&invalid).err().expect("no base64");
+        let why = read(&invalid).err().expect("no base64").to_string();
         assert!(!why.contains("swordfish"), "{why}");
     }
 

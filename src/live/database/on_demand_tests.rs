@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
-use db_engine::engine::{EngineInfo, GrpcCall, HasEngineInfo, Protocol, Request, Unsupported};
+use db_engine::engine::{
+    EngineInfo, GrpcCall, HasEngineInfo, MalformedOutput, Protocol, Request, Unsupported,
+};
 use db_engine::statement::{Answer, ResultTable, Statement};
 use tokio::io::DuplexStream;
 use tokio::time::timeout;
 
 use super::execute::{open_probed_session, send_on_session};
 use super::login::LoginCandidates;
-use super::query_error::QueryError;
 use super::request_log::MemberLog;
 use super::scripted::{
     GrpcReply, columns, command_complete, error_response, grpc_member, login_ok, message, row,
@@ -63,7 +64,7 @@ impl Protocol for SqlAndGrpc {
     }
 }
 
-fn parse_response(code: i64, status_text: &str, message: &[u8]) -> Result<Answer, String> {
+fn parse_response(code: i64, status_text: &str, message: &[u8]) -> Result<Answer, MalformedOutput> {
     Ok(match (code, message) {
         (0, b"") => Answer::Accepted,
         (0, id) => {
@@ -112,7 +113,7 @@ async fn login_probe_is_not_repeated() {
     let logins = LoginCandidates::new("root", "");
     let mut session = Session::new(MemberChannel::from_streams([calls]), &SqlAndGrpc, &logins);
     let statements = ["status", "version"].map(Statement::read);
-    let (_, probe) = session.log_in().await.expect("the login succeeds");
+    let probe = session.log_in().await.expect("the login succeeds");
     let answers = session.query_after_probe(probe, &statements).await.expect("responses");
     assert!(matches!(answers[..], [Answer::ResultTable(_), Answer::Accepted]), "{answers:?}");
     drop(session);
@@ -143,7 +144,7 @@ async fn run_change(text: &str, streams: Vec<DuplexStream>) -> (Result<Answer, S
         let session = open_probed_session(opened, &SqlAndGrpc, &logins, &change, limit).await?;
         send_on_session(session, &logins, &change, &sent, || false).await
     };
-    (result.await.map_err(QueryError::into_message), sent.get())
+    (result.await.map_err(|error| error.to_string()), sent.get())
 }
 
 #[tokio::test]

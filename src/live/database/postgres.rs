@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio_postgres::{Client, Config, Error, NoTls, SimpleQueryMessage, SimpleQueryRow};
 
 use super::credentials::DatabaseCredentials;
-use super::http::{RESPONSE_BYTES_MAX, oversize_error};
+use super::errors::{ConnectionError, RESPONSE_BYTES_MAX};
 use super::stream::{ByteStream, MemberStream};
 use crate::wording::with_causes;
 
@@ -45,7 +45,7 @@ impl SqlConnection {
     pub(super) async fn connect(
         member: MemberStream,
         login: &DatabaseCredentials,
-    ) -> Result<Result<Self, Answer>, String> {
+    ) -> Result<Result<Self, Answer>, ConnectionError> {
         let bytes_left = Arc::new(AtomicUsize::new(RESPONSE_BYTES_MAX));
         let stream = match member.tls {
             Some(tls) => tls.handshake(request_tls(member.stream).await?, None).await?,
@@ -69,14 +69,18 @@ impl SqlConnection {
         }
     }
 
-    pub(super) async fn execute(&mut self, text: &str, mode: Mode) -> Result<Answer, String> {
+    pub(super) async fn execute(
+        &mut self,
+        text: &str,
+        mode: Mode,
+    ) -> Result<Answer, ConnectionError> {
         self.bytes_left.store(RESPONSE_BYTES_MAX, Ordering::Relaxed);
         match query_rows(&self.client, text).await {
             // A change may also return rows, which only describe what changed.
             Ok(Some(table)) if mode == Mode::Read => Ok(Answer::ResultTable(table)),
             Ok(_) => Ok(Answer::Accepted),
             Err(error) if error.is_closed() => {
-                Err(self.close_reason().await.unwrap_or(error.to_string()))
+                Err(ConnectionError::Io(self.close_reason().await.unwrap_or(error.to_string())))
             }
             Err(error) => to_rejection(&error),
         }
@@ -90,31 +94,28 @@ impl SqlConnection {
 }
 
 /// Sends `SSLRequest`, and returns the stream if the server agrees to TLS.
-async fn request_tls(stream: Box<dyn ByteStream>) -> Result<Box<dyn ByteStream>, String> {
+async fn request_tls(stream: Box<dyn ByteStream>) -> Result<Box<dyn ByteStream>, ConnectionError> {
     let mut stream = TokioIo::new(stream);
     let mut reply = [0];
     let exchange = async {
         stream.write_all(&TLS_REQUEST).await?;
         stream.read_exact(&mut reply).await
     };
-    exchange.await.map_err(|error| with_causes(&error))?;
+    exchange.await.map_err(ConnectionError::io_with_causes)?;
     match &reply {
         b"S" => Ok(stream.into_inner()),
-        _ => Err("the server does not accept TLS connections".to_owned()),
+        _ => Err(ConnectionError::TlsRefused),
     }
 }
 
 /// Classifies a rejected connection. Invalid credentials return `Ok(Err(rejection))`, so that other credentials are tried. Any
 /// other rejection, as from a draining pod, returns `Err`, so that another pod is tried.
-fn classify_rejection(refused: Answer) -> Result<Result<SqlConnection, Answer>, String> {
-    match &refused {
-        Answer::Refused { code, message } if !format_code(*code).starts_with(INVALID_LOGIN) => {
-            Err(format!(
-                "the server rejected the connection with code {}: {message}",
-                format_code(*code)
-            ))
+fn classify_rejection(refused: Answer) -> Result<Result<SqlConnection, Answer>, ConnectionError> {
+    match refused {
+        Answer::Refused { code, message } if !format_code(code).starts_with(INVALID_LOGIN) => {
+            Err(ConnectionError::Rejected { code, message })
         }
-        _ => Ok(Err(refused)),
+        refused => Ok(Err(refused)),
     }
 }
 
@@ -142,8 +143,8 @@ fn values(row: &SimpleQueryRow) -> Result<Vec<Value>, Error> {
 }
 
 /// Returns an error that the database reported as `Ok(Answer::Refused)`, and any other error as `Err` with its message.
-fn to_rejection(error: &Error) -> Result<Answer, String> {
-    let refused = error.as_db_error().ok_or_else(|| with_causes(error))?;
+fn to_rejection(error: &Error) -> Result<Answer, ConnectionError> {
+    let refused = error.as_db_error().ok_or_else(|| ConnectionError::io_with_causes(error))?;
     let code = sqlstate(refused.code().code());
     Ok(Answer::Refused { code, message: refused.message().to_owned() })
 }
@@ -165,7 +166,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for LimitedReader<R> {
         let read = buffer.filled().len() - before;
         let bytes_left = self.bytes_left.load(Ordering::Relaxed).checked_sub(read);
         self.bytes_left.store(
-            bytes_left.ok_or_else(|| io::Error::other(oversize_error()))?,
+            bytes_left.ok_or_else(|| io::Error::other(ConnectionError::ResponseTooLarge))?,
             Ordering::Relaxed,
         );
         Poll::Ready(Ok(()))
@@ -184,7 +185,9 @@ mod tests {
     };
     use crate::live::database::transport::MemberChannel;
 
-    async fn connect(stream: DuplexStream) -> Result<Result<SqlConnection, Answer>, String> {
+    async fn connect(
+        stream: DuplexStream,
+    ) -> Result<Result<SqlConnection, Answer>, ConnectionError> {
         let member =
             MemberChannel::from_streams([stream]).next_stream().await.expect("a connection");
         SqlConnection::connect(member, LoginCandidates::new("root", "swordfish").declared()).await
@@ -215,13 +218,28 @@ mod tests {
             Ok(Answer::ResultTable(ResultTable { columns, rows }))
         };
         let first = vec![json!("1"), Value::Null];
-        assert_eq!(member.execute("SELECT 1", Mode::Read).await, table(vec![first]));
-        assert_eq!(member.execute("SELECT 2", Mode::Read).await, table(vec![]));
-        assert_eq!(member.execute("SELECT 3", Mode::Read).await, Ok(refused("42P01", unknown)));
-        assert_eq!(member.execute("ALTER 4", Mode::Change).await, Ok(Answer::Accepted));
-        assert_eq!(member.execute("ALTER 5", Mode::LongRunning).await, Ok(Answer::Accepted));
         assert_eq!(
-            member.execute("ALTER 6", Mode::Change).await,
+            member.execute("SELECT 1", Mode::Read).await.map_err(|error| error.to_string()),
+            table(vec![first])
+        );
+        assert_eq!(
+            member.execute("SELECT 2", Mode::Read).await.map_err(|error| error.to_string()),
+            table(vec![])
+        );
+        assert_eq!(
+            member.execute("SELECT 3", Mode::Read).await.map_err(|error| error.to_string()),
+            Ok(refused("42P01", unknown))
+        );
+        assert_eq!(
+            member.execute("ALTER 4", Mode::Change).await.map_err(|error| error.to_string()),
+            Ok(Answer::Accepted)
+        );
+        assert_eq!(
+            member.execute("ALTER 5", Mode::LongRunning).await.map_err(|error| error.to_string()),
+            Ok(Answer::Accepted)
+        );
+        assert_eq!(
+            member.execute("ALTER 6", Mode::Change).await.map_err(|error| error.to_string()),
             Err("connection closed".to_owned())
         );
         assert!(member.execute("ALTER 7", Mode::Change).await.is_err());
@@ -236,7 +254,7 @@ mod tests {
     async fn rejected_connection_is_error() {
         let draining = error_response("57P01", "server is not accepting clients");
         for script in [vec![draining.clone()], vec![login_ok(), draining]] {
-            let error = connect(sql_member(script).0).await.err().expect("no response");
+            let error = connect(sql_member(script).0).await.err().expect("no response").to_string();
             let expected = "the server rejected the connection with code 57P01: server is not accepting clients";
             assert_eq!(error, expected);
         }
@@ -271,7 +289,7 @@ mod tests {
                     }
                     Err(error) => Err(error),
                 };
-                let error = answer.expect_err("no response");
+                let error = answer.expect_err("no response").to_string();
                 assert!(!error.is_empty() && !error.contains("swordfish"), "{error}");
             }
         }
@@ -296,7 +314,8 @@ mod tests {
             });
             let mut member =
                 connect(ours).await.expect("a response").map_err(drop).expect("the login succeeds");
-            let error = member.execute("SELECT 1", Mode::Read).await.expect_err("too much");
+            let error =
+                member.execute("SELECT 1", Mode::Read).await.expect_err("too much").to_string();
             assert!(error.ends_with("the response exceeds 16777216 bytes"), "{error}");
             sender.await.expect("the member detected the change");
         }

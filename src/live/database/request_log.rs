@@ -5,6 +5,7 @@ use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use serde_json::{Map, Value, json};
 
 use super::credentials::DatabaseCredentials;
+use super::errors::ConnectionError;
 use crate::live::client::trace::{LogEntry, LogLevel, Trace};
 use crate::wording::count;
 
@@ -15,11 +16,20 @@ pub(super) struct MemberLog {
     pub(super) address: String,
 }
 
+/// The parts of an exchange that the debug log and errors may show.
+#[derive(Clone, Copy)]
+pub(super) struct LoggedStatement<'a> {
+    /// The statement, with its secrets redacted.
+    pub(super) text: &'a str,
+    pub(super) shows_response: bool,
+}
+
 impl MemberLog {
     /// Starts a log entry for the statement `log_text`. `path` is the called method, if the protocol has one.
     pub(super) fn start_entry(
         &self,
-        (protocol, path): (&str, &str),
+        protocol: &str,
+        path: &str,
         log_text: &str,
         login: &DatabaseCredentials,
     ) -> LogEntry {
@@ -33,7 +43,7 @@ impl MemberLog {
     pub(super) fn finish_entry(
         &self,
         entry: LogEntry,
-        answer: &Result<Answer, String>,
+        answer: &Result<Answer, ConnectionError>,
         log_response: bool,
     ) {
         if self.trace.detail == LogLevel::Off {
@@ -46,7 +56,7 @@ impl MemberLog {
                 format!("rejected with code {}", format_code(*code)),
                 json!({ "message": message }),
             ),
-            Err(why) => return entry.fail(why),
+            Err(error) => return entry.fail(&error.to_string()),
         };
         let response = Some(response).filter(|response| log_response && !response.is_null());
         let body = response.map(|response| response.to_string()).unwrap_or_default();

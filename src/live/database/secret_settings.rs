@@ -7,8 +7,9 @@ use db_engine::drivers::driver;
 use db_engine::engine::Topology;
 use db_engine::secret::SecretKey;
 use db_engine::statement::{HIDDEN, Parameter, Statement};
+use serde_json::Value;
 
-use super::secret;
+use super::secret::{self, SecretReadError};
 use crate::live::client::request::ApiClient;
 use crate::observed::DatabaseScope;
 
@@ -30,27 +31,23 @@ pub(super) async fn insert_secrets(
     api: &ApiClient,
     scope: &DatabaseScope,
     statement: &Statement,
-) -> Result<Statement, String> {
+) -> Result<Statement, SecretReadError> {
     let mut literals = BTreeMap::new();
     for parameter in statement.parameters() {
         let Parameter::Secret(secret) = parameter else { continue };
         let literal = driver(scope.engine).setting_literal(&value(api, scope, secret).await?);
-        let invalid_character = || {
-            format!(
-                "key `{}` of Secret `{}` contains a character that is not allowed in the statement",
-                secret.key, secret.secret
-            )
-        };
-        literals.insert(parameter, literal.ok_or_else(invalid_character)?);
+        let literal = literal.ok_or_else(|| SecretReadError::ForbiddenCharacter(secret.clone()))?;
+        literals.insert(parameter, literal);
     }
     Ok(statement.with_sensitive(|parameter| literals.get(parameter).cloned()))
 }
 
 /// Reads a value from a Secret, without the newline that `echo` and editors append.
-async fn value(api: &ApiClient, scope: &DatabaseScope, key: &SecretKey) -> Result<String, String> {
-    let (address, found) = secret::read(api, scope, (&key.secret, "setting")).await?;
-    let bytes = secret::decode_key(&found, &key.key).map_err(|why| format!("{address} {why}"))?;
-    let text = String::from_utf8(bytes)
-        .map_err(|_| format!("{address} has invalid UTF-8 in key `{}`", key.key))?;
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+async fn value(
+    api: &ApiClient,
+    scope: &DatabaseScope,
+    key: &SecretKey,
+) -> Result<String, SecretReadError> {
+    let parse = |found: &Value| secret::decode_line(found, &key.key);
+    secret::read(api, secret::key(scope, &key.secret), "setting", parse).await
 }

@@ -6,16 +6,21 @@ use tokio::time::timeout;
 
 use super::connections::MemberConnections;
 use super::credentials::DatabaseCredentials;
+use super::errors::{ConnectionError, MEMBER_TIMEOUT, PER_STATEMENT_TIMEOUT, QueryError};
 use super::idle::IdleConnection;
 use super::login::LoginCandidates;
-use super::query_error::{MEMBER_TIMEOUT, PER_STATEMENT_TIMEOUT, QueryError};
+use super::request_log::LoggedStatement;
 use super::transport::MemberChannel;
 
-/// The end of the error message for a failed quorum check.
-const NOT_SENT: &str = ", so the change was not sent";
-
-/// The result of logging in: which credentials were accepted, and the statement that tested them, with its response.
-pub(super) type LoginOutcome = (Login, (Statement, Answer));
+/// The result of logging in.
+#[derive(Debug)]
+pub(super) struct LoginOutcome {
+    /// The credentials that the database accepted.
+    pub(super) login: Login,
+    /// The statement that tested the credentials.
+    probe: Statement,
+    answer: Answer,
+}
 
 /// A session with one database pod, and the credentials that the session uses or may try.
 pub(super) struct Session<'a, E: ?Sized = dyn Engine> {
@@ -62,29 +67,28 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
     /// Logs in like [`Self::log_in`], and checks for quorum with a query that must return rows. A change that is sent without
     /// quorum may take effect much later (14 minutes in IoTDB 2.0.7).
     pub(super) async fn log_in_with_quorum(&mut self) -> Result<(), QueryError> {
-        match self.try_logins(self.engine.info().majority_probe.clone()).await?.1 {
-            (probe, Answer::Refused { code, message }) => {
-                let refused = ResponseError::Refused { statement: probe.text, code, message };
-                Err(QueryError::from(format!("{refused}{NOT_SENT}")))
+        let LoginOutcome { probe, answer, .. } =
+            self.try_logins(self.engine.info().majority_probe.clone()).await?;
+        let statement = probe.text;
+        let problem = match answer {
+            Answer::Refused { code, message } => {
+                ResponseError::Refused { statement, code, message }.to_string()
             }
-            (probe, Answer::ResultTable(table)) if table.rows.is_empty() => {
-                let empty = ResponseError::Empty { statement: probe.text };
-                Err(QueryError::from(format!("{empty}{NOT_SENT}")))
+            Answer::ResultTable(table) if table.rows.is_empty() => {
+                ResponseError::Empty { statement }.to_string()
             }
-            (probe, Answer::Accepted) => {
-                let no_table = format!("`{}` returned no table{NOT_SENT}", probe.text);
-                Err(QueryError::from(no_table))
-            }
-            (_, Answer::ResultTable(_)) => Ok(()),
-        }
+            Answer::Accepted => format!("`{statement}` returned no table"),
+            Answer::ResultTable(_) => return Ok(()),
+        };
+        Err(QueryError::member(format!("{problem}, so the change was not sent")))
     }
 
     /// Runs read-only statements. If the first one is `probe`, which already ran to test the login, its response is reused.
     pub(super) async fn query_after_probe(
         &mut self,
-        (probe, answer): (Statement, Answer),
+        LoginOutcome { probe, answer, .. }: LoginOutcome,
         statements: &[Statement],
-    ) -> Result<Vec<Answer>, String> {
+    ) -> Result<Vec<Answer>, QueryError> {
         match statements.split_first() {
             Some((first, rest)) if *first == probe && matches!(answer, Answer::ResultTable(_)) => {
                 Ok(std::iter::once(answer).chain(self.query(rest).await?).collect())
@@ -107,7 +111,7 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
                 }
                 answer => {
                     self.logins.remember(origin);
-                    return Ok((origin, (probe, answer)));
+                    return Ok(LoginOutcome { login: origin, probe, answer });
                 }
             }
         }
@@ -115,11 +119,11 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
     }
 
     /// Opens the connection that `statement` needs, so that a failure to connect is known to have sent nothing.
-    pub(super) async fn prepare(&mut self, statement: &Statement) -> Result<(), String> {
+    pub(super) async fn prepare(&mut self, statement: &Statement) -> Result<(), ConnectionError> {
         self.connections.prepare(&self.engine.request(statement), self.login).await
     }
 
-    pub(super) async fn send(&mut self, statement: &Statement) -> Result<Answer, String> {
+    pub(super) async fn send(&mut self, statement: &Statement) -> Result<Answer, QueryError> {
         self.send_redacted(statement, &statement.text).await
     }
 
@@ -128,19 +132,23 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
         &mut self,
         statement: &Statement,
         log_text: &str,
-    ) -> Result<Answer, String> {
-        let request = (self.engine.request(statement), statement.mode);
+    ) -> Result<Answer, QueryError> {
+        let request = self.engine.request(statement);
         // The response to a password change may quote part of the password. A list of settings can hold a Secret's
         // value under any name.
         let lists_settings = ["VARIABLES", "_settings"].iter().any(|word| log_text.contains(word));
-        let log_response = log_text == statement.text && !lists_settings;
-        let answer = self.connections.exchange(request, self.login, (log_text, log_response)).await;
-        answer.map_err(|why| format!("`{log_text}`: {why}"))
+        let shows_response = log_text == statement.text && !lists_settings;
+        let logged = LoggedStatement { text: log_text, shows_response };
+        let answer = self.connections.exchange(request, statement.mode, self.login, logged).await;
+        answer.map_err(|error| QueryError::member(format!("`{log_text}`: {error}")))
     }
 
     /// Runs read-only statements. Stops at the first that fails because the cluster is not bootstrapped, since later
     /// statements could block.
-    pub(super) async fn query(&mut self, statements: &[Statement]) -> Result<Vec<Answer>, String> {
+    pub(super) async fn query(
+        &mut self,
+        statements: &[Statement],
+    ) -> Result<Vec<Answer>, QueryError> {
         let mut answers = Vec::new();
         for statement in statements {
             let answer = self.send(statement).await?;
@@ -157,7 +165,7 @@ impl<'a, E: Protocol + ?Sized> Session<'a, E> {
     pub(super) async fn query_separately(
         &mut self,
         statements: &[Statement],
-    ) -> Result<Vec<Answer>, String> {
+    ) -> Result<Vec<Answer>, QueryError> {
         let (mut answers, mut time_limit) = (Vec::new(), MEMBER_TIMEOUT);
         for statement in statements {
             answers.push(match timeout(time_limit, self.send(statement)).await {

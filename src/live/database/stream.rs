@@ -8,8 +8,8 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
+use super::errors::ConnectionError;
 use super::request_log::MemberLog;
-use crate::wording::with_causes;
 
 pub(super) trait ByteStream: hyper::rt::Read + hyper::rt::Write + Unpin + Send {}
 
@@ -52,13 +52,13 @@ impl MemberTls {
         &self,
         stream: Box<dyn ByteStream>,
         protocol: Option<&str>,
-    ) -> Result<Box<dyn ByteStream>, String> {
+    ) -> Result<Box<dyn ByteStream>, ConnectionError> {
         let mut config = ClientConfig::clone(&self.0);
         config.alpn_protocols =
             protocol.into_iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
-        let host = ServerName::try_from(HOST).map_err(|error| error.to_string())?;
+        let host = ServerName::try_from(HOST).map_err(ConnectionError::io)?;
         let connected = TlsConnector::from(Arc::new(config)).connect(host, TokioIo::new(stream));
-        let tls_stream = connected.await.map_err(|error| with_causes(&error))?;
+        let tls_stream = connected.await.map_err(ConnectionError::io_with_causes)?;
         Ok(Box::new(TokioIo::new(tls_stream)))
     }
 }

@@ -15,7 +15,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 
-use super::secret::{decode_key, read};
+use super::secret::{SecretDefect, SecretReadError, decode_key, key, read};
 use super::stream::MemberTls;
 use crate::live::client::request::ApiClient;
 use crate::observed::DatabaseScope;
@@ -26,20 +26,19 @@ impl MemberTls {
     pub(super) async fn for_cluster(
         api: &ApiClient,
         scope: &DatabaseScope,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, SecretReadError> {
         let is_mutual = driver(scope.engine).info().insecure_key.is_some();
         let Some(name) = scope.certificates.as_ref().filter(|_| is_mutual) else { return Ok(None) };
-        let (address, secret) = read(api, scope, (name, "certificates")).await?;
-        let config = config(&secret).map_err(|why| format!("{address} {why}"))?;
+        let config = read(api, key(scope, name), "certificates", config).await?;
         Ok(Some(Self(Arc::new(config))))
     }
 }
 
-/// Builds a TLS configuration from a Secret. The error is worded to follow the Secret's name, as in "has no key".
-fn config(secret: &Value) -> Result<ClientConfig, String> {
-    let [ca, certificate_file, key] = CLIENT_FILES;
-    let invalid = |name: &str| format!("has no usable certificate or private key in `{name}`");
-    let certificates = |name: &str| -> Result<Vec<CertificateDer<'static>>, String> {
+/// Builds a TLS configuration from a Secret.
+fn config(secret: &Value) -> Result<ClientConfig, SecretDefect> {
+    let [ca, certificate_file, key_file] = CLIENT_FILES;
+    let invalid = SecretDefect::InvalidClientFile;
+    let certificates = |name: &'static str| -> Result<Vec<CertificateDer<'static>>, SecretDefect> {
         let all: Result<Vec<_>, _> =
             CertificateDer::pem_slice_iter(&decode_key(secret, name)?).collect();
         all.map_err(|_| invalid(name))
@@ -48,11 +47,11 @@ fn config(secret: &Value) -> Result<ClientConfig, String> {
     for certificate in certificates(ca)? {
         roots.add(certificate).map_err(|_| invalid(ca))?;
     }
-    let private_key =
-        PrivateKeyDer::from_pem_slice(&decode_key(secret, key)?).map_err(|_| invalid(key))?;
+    let private_key = PrivateKeyDer::from_pem_slice(&decode_key(secret, key_file)?)
+        .map_err(|_| invalid(key_file))?;
     let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| SecretDefect::Tls(error.into()))?;
     let config = config.with_root_certificates(roots);
     config
         .with_client_auth_cert(certificates(certificate_file)?, private_key)

@@ -8,24 +8,19 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tower_service::Service as _;
 
-use super::query_error::QueryError;
+use super::errors::{ConnectionError, QueryError};
 use super::request_log::MemberLog;
 use super::stream::{ByteStream, MemberStream, MemberTls, Origin, PortForwards};
 use super::tls::server::{LOCALHOST, MemberVerifier};
-use super::tls::url::{
-    TlsUrl, {self},
-};
+use super::tls::url::{self, TlsUrl};
 use crate::k8s::object::{Kind, with_prefix};
 use crate::k8s::views::PodView;
 use crate::live::client::request::ApiClient;
-use crate::live::exec;
-use crate::live::port_forward::{
-    ForwardError, is_ready, is_terminating, open_forward, {self},
-};
+use crate::live::exec::{self, ExecTarget};
+use crate::live::port_forward::{self, is_ready, is_terminating, open_forward};
 use crate::live::read::listing::{list_by_selector, selector};
 use crate::observed::certificates::served::ServedCertificate;
 use crate::observed::{DatabaseScope, Objects};
-use crate::wording::with_causes;
 use crate::world::ReadError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -124,7 +119,10 @@ impl Transport {
         scope: &'a DatabaseScope,
     ) -> Result<MemberChannel<'a>, QueryError> {
         let mut channel = self.with_forwards(api, scope, PortForwards::default()).await?;
-        let stream = channel.open_stream().await?;
+        let stream = channel.open_stream().await.map_err(|error| match error {
+            ConnectionError::Forward(error) if error.is_forbidden => QueryError::all_members(error),
+            error => error.into(),
+        })?;
         channel.unused.push(stream);
         Ok(channel)
     }
@@ -135,7 +133,7 @@ impl Transport {
         api: &'a ApiClient,
         scope: &'a DatabaseScope,
         forwards: PortForwards,
-    ) -> Result<MemberChannel<'a>, QueryError> {
+    ) -> Result<MemberChannel<'a>, ConnectionError> {
         let (origin, address) = match self {
             Self::Pod { name, served, .. } => {
                 let scheme = if served.is_some() { "https" } else { "http" };
@@ -153,49 +151,48 @@ impl Transport {
 
 impl MemberChannel<'_> {
     /// Returns an unused stream, or opens another to the same pod or URL.
-    pub(super) async fn next_stream(&mut self) -> Result<MemberStream, String> {
+    pub(super) async fn next_stream(&mut self) -> Result<MemberStream, ConnectionError> {
         let stream = match self.unused.pop() {
             Some(stream) => stream,
-            None => self.open_stream().await.map_err(QueryError::into_message)?,
+            None => self.open_stream().await?,
         };
         let (origin, log, tls) = (self.origin.clone(), self.log.clone(), self.tls.clone());
         Ok(MemberStream { stream, origin, log, tls })
     }
 
-    async fn open_stream(&mut self) -> Result<Box<dyn ByteStream>, QueryError> {
-        let (stream, host) =
-            match self.member.ok_or_else(|| "the connection is already in use".to_owned())? {
-                (Transport::Pod { name, served, .. }, api, scope) => {
-                    let mut forward =
-                        open_forward(api, (&scope.namespace, name), scope.port).await?;
-                    let stream = forward.take_stream(scope.port);
-                    let stream = stream.ok_or_else(|| "port forwarding failed".to_owned())?;
-                    self.forwards.0.push((forward, scope.port));
-                    let stream = Box::new(TokioIo::new(stream));
-                    if served.is_none() {
-                        return Ok(stream);
-                    }
-                    MemberVerifier::load(api, scope, served, false)
-                        .await?
-                        .handshake(stream, LOCALHOST)
-                        .await?
+    async fn open_stream(&mut self) -> Result<Box<dyn ByteStream>, ConnectionError> {
+        let (stream, host) = match self.member.ok_or(ConnectionError::InUse)? {
+            (Transport::Pod { name, served, .. }, api, scope) => {
+                let mut forward = open_forward(api, &scope.namespace, name, scope.port).await?;
+                let stream = forward.take_stream(scope.port);
+                let stream = stream.ok_or(ConnectionError::NoForwardedStream)?;
+                self.forwards.0.push((forward, scope.port));
+                let stream = Box::new(TokioIo::new(stream));
+                if served.is_none() {
+                    return Ok(stream);
                 }
-                (Transport::Url(url), ..) => return Ok(connect_url(parse_url(url)?).await?),
-                (Transport::TlsUrl(url), api, scope) => url.connect(api, scope).await?,
-            };
+                MemberVerifier::load(api, scope, served, false)
+                    .await?
+                    .handshake(stream, LOCALHOST)
+                    .await?
+            }
+            (Transport::Url(url), ..) => return connect_url(parse_url(url)?).await,
+            (Transport::TlsUrl(url), api, scope) => url.connect(api, scope).await?,
+        };
         if let Some(host) = host {
             self.origin.host = host;
         }
         Ok(stream)
     }
 
-    pub(super) async fn run(&self, command: &PodCommand) -> Result<CommandOutput, String> {
+    pub(super) async fn run(&self, command: &PodCommand) -> Result<CommandOutput, ConnectionError> {
         match self.member {
             Some((Transport::Pod { name, container, .. }, api, scope)) => {
                 let container = container.as_deref().unwrap_or(command.container);
-                exec::run_argv(api, (&scope.namespace, name), (container, &command.argv), "").await
+                let target = ExecTarget { namespace: &scope.namespace, pod: name, container };
+                Ok(exec::run_argv(api, target, &command.argv, "").await?)
             }
-            _ => Err("this command must run in a pod and cannot be sent to a URL".to_owned()),
+            _ => Err(ConnectionError::NotAPod),
         }
     }
 
@@ -228,18 +225,8 @@ impl MemberChannel<'_> {
     }
 }
 
-fn parse_url(url: &str) -> Result<Uri, String> {
-    url.parse().map_err(|_| "invalid URL".to_owned())
-}
-
-impl From<ForwardError> for QueryError {
-    fn from(failure: ForwardError) -> Self {
-        if failure.is_forbidden {
-            Self::AllMembers(failure.message.into())
-        } else {
-            Self::Member(failure.message.into())
-        }
-    }
+fn parse_url(url: &str) -> Result<Uri, ConnectionError> {
+    url.parse().map_err(|_| ConnectionError::InvalidUrl)
 }
 
 /// Returns the host (`localhost`) and the empty path prefix for requests over a port-forward.
@@ -253,14 +240,13 @@ fn origin(uri: &Uri) -> Origin {
 }
 
 /// Connects to a URL's host. For `https`, the system's CA certificates are trusted.
-async fn connect_url(uri: Uri) -> Result<Box<dyn ByteStream>, String> {
+async fn connect_url(uri: Uri) -> Result<Box<dyn ByteStream>, ConnectionError> {
     let builder = HttpsConnectorBuilder::new().with_native_roots();
-    let builder =
-        builder.map_err(|error| format!("loading the system's CA certificates: {error}"))?;
+    let builder = builder.map_err(ConnectionError::SystemCertificates)?;
     let stream = builder.https_or_http().enable_http1().build().call(uri).await;
     stream
         .map(|stream| Box::new(stream) as Box<dyn ByteStream>)
-        .map_err(|error| with_causes(&*error))
+        .map_err(|error| ConnectionError::io_with_causes(&*error))
 }
 
 #[cfg(test)]

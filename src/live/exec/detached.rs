@@ -6,8 +6,7 @@ use std::time::Duration;
 use db_engine::engine::CommandOutput;
 use tokio::time::{sleep, timeout};
 
-use super::run_argv;
-use crate::k8s::object::ObjectKey;
+use super::{ExecError, ExecTarget, run_argv};
 use crate::live::client::request::ApiClient;
 
 pub(in crate::live) const SCRIPT: &str = include_str!("detached.sh");
@@ -28,8 +27,7 @@ const OUTPUT_BYTES_MAX: u64 = 512 << 20;
 const INPUT_RATE_MIN: usize = 100_000;
 
 pub(in crate::live) struct DetachedCommand<'a> {
-    pub(in crate::live) pod: &'a ObjectKey,
-    pub(in crate::live) container: &'a str,
+    pub(in crate::live) target: ExecTarget<'a>,
     /// The command's working directory, which also holds its output.
     pub(in crate::live) directory: &'a str,
     pub(in crate::live) argv: Vec<String>,
@@ -39,7 +37,7 @@ pub(in crate::live) struct DetachedCommand<'a> {
 }
 
 impl DetachedCommand<'_> {
-    pub(in crate::live) async fn run(&self, api: &ApiClient) -> Result<CommandOutput, String> {
+    pub(in crate::live) async fn run(&self, api: &ApiClient) -> Result<CommandOutput, ExecError> {
         let task = format!("{}-{}", std::process::id(), jiff::Timestamp::now().as_nanosecond());
         let start =
             [vec!["start".to_owned(), self.input.len().to_string()], self.argv.clone()].concat();
@@ -58,13 +56,11 @@ impl DetachedCommand<'_> {
         }
         let (head, output) = response.stdout.split_once('\n').unwrap_or_default();
         let mut words = head.split_whitespace();
-        let (code, size) = (
-            words.next().and_then(|code| code.parse().ok()),
-            words.next().and_then(|size| size.parse::<u64>().ok()),
-        );
-        let (exit_code, size) = code.zip(size).ok_or("the command's exit code is unknown")?;
+        let code = words.next().and_then(|code| code.parse().ok());
+        let size = words.next().and_then(|size| size.parse::<u64>().ok());
+        let (exit_code, size) = code.zip(size).ok_or(ExecError::UnknownExitCode)?;
         if size > OUTPUT_BYTES_MAX {
-            return Err(format!("the command's output exceeds {OUTPUT_BYTES_MAX} bytes"));
+            return Err(ExecError::OutputTooLarge(OUTPUT_BYTES_MAX));
         }
         let mut stdout = output.to_owned();
         if size > PART_BYTES {
@@ -85,16 +81,14 @@ impl DetachedCommand<'_> {
         task: &str,
         arguments: &[String],
         input: &str,
-    ) -> Result<CommandOutput, String> {
+    ) -> Result<CommandOutput, ExecError> {
         let argv = ["sh", "-c", SCRIPT, "tsinfra", self.directory, task].map(str::to_owned);
         let limit = REQUEST_TIMEOUT + Duration::from_secs((input.len() / INPUT_RATE_MIN) as u64);
-        let output =
-            request(api, (self.pod, self.container), &[&argv, arguments].concat(), input, limit)
-                .await?;
+        let output = request(api, self.target, &[&argv, arguments].concat(), input, limit).await?;
         if output.exit_code == 0 {
             Ok(output)
         } else {
-            Err(crate::backup::worker::cause(&output.stderr))
+            Err(ExecError::ScriptFailed(crate::backup::worker::cause(&output.stderr)))
         }
     }
 }
@@ -102,12 +96,11 @@ impl DetachedCommand<'_> {
 /// Runs a short command to its end.
 pub(in crate::live) async fn request(
     api: &ApiClient,
-    (pod, container): (&ObjectKey, &str),
+    target: ExecTarget<'_>,
     argv: &[String],
     input: &str,
     limit: Duration,
-) -> Result<CommandOutput, String> {
-    let place = (pod.namespace.as_deref().unwrap_or_default(), pod.name.as_str());
-    let output = timeout(limit, run_argv(api, place, (container, argv), input)).await;
-    output.map_err(|_| format!("no response within {}s", limit.as_secs()))?
+) -> Result<CommandOutput, ExecError> {
+    let output = timeout(limit, run_argv(api, target, argv, input)).await;
+    output.map_err(|_| ExecError::Timeout(limit))?
 }

@@ -93,12 +93,14 @@ impl Observer {
         };
         observed.expired = certificates::served::expired_pods(&observed.objects, Timestamp::now());
         let supplied = scope.tls_secrets.iter().map(async |key| {
-            Ok((key.clone(), with_permit(&self.reads, database::read_supplied(api, key)).await?))
+            let certificate = with_permit(&self.reads, database::read_supplied(api, key)).await?;
+            Ok((key.clone(), certificate.map_err(|error| error.to_string())))
         });
         observed.supplied_certificates =
             join_all(supplied).await.into_iter().collect::<Result<_, ReadError>>()?;
         let usage = scope.mounts.iter().map(async |(claim, mount)| {
-            (claim.clone(), with_permit(&self.reads, exec::volume_usage(api, claim, mount)).await)
+            let usage = with_permit(&self.reads, exec::volume_usage(api, claim, mount)).await;
+            (claim.clone(), usage.map_err(|error| error.to_string()))
         });
         observed.usage = join_all(usage).await.into_iter().collect();
         if scope.nodes && !api.nodes_forbidden.load(Ordering::Relaxed) {
@@ -124,7 +126,7 @@ impl Observer {
                 database::read_replica_map(api, target, found, topology),
             )
             .await;
-            (target.cluster.clone(), replica_map.into())
+            (target.cluster.clone(), replica_map.map_err(|outage| outage.message).into())
         });
         let logins = scope.logins.iter().map(async |target| {
             let problem =
@@ -138,13 +140,10 @@ impl Observer {
             .flat_map(|(target, pods)| pods.iter().map(move |key| (target, key)));
         let metrics = pods.map(async |(target, key)| {
             let pod = found.get(key)?;
-            let read = database::metrics::read_streams(
-                api,
-                target,
-                (&key.name, pod.uid()),
-                metrics_port(target, pod)?,
-            );
-            Some((key.clone(), with_permit(&self.databases, read).await))
+            let port = metrics_port(target, pod)?;
+            let read = database::metrics::read_streams(api, target, &key.name, pod.uid(), port);
+            let streams = with_permit(&self.databases, read).await;
+            Some((key.clone(), streams.map_err(|error| error.to_string())))
         });
         let (views, replica_maps, logins, metrics) = tokio::join!(
             join_all(views),

@@ -22,7 +22,7 @@ use crate::live::client::request::{ApiClient, request_attributes};
 use crate::observed::certificates::{
     ANNOTATION_SERVER_ONLY, EXPIRY_KEY, SERVER_FILES, expiry, issue, names,
 };
-use crate::world::ReadError;
+use crate::world::{ReadError, WriteError};
 
 const CA_NAME: &str = "tsinfra";
 /// How much longer the CA certificate is valid than the certificates that it signs.
@@ -37,13 +37,28 @@ const CA_KEY: &str = "ca.key";
 const NODE: &str = "node";
 const ROOT: &str = "root";
 
+/// The reason why a cluster's certificates cannot be issued.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum IssueError {
+    #[error("`{CA_KEY}` in the Secret is not a valid private key")]
+    InvalidCaKey,
+    #[error("issuing certificates for {secret}: {cause}")]
+    Signing { secret: ObjectKey, cause: Error },
+}
+
+impl From<IssueError> for WriteError {
+    fn from(error: IssueError) -> Self {
+        Self::Denied(error.to_string())
+    }
+}
+
 /// Returns the manifest to send, with certificates added if it is a Secret. An annotation numbers each set of certificates: if
 /// `live` has the manifest's number, its certificates are reused; otherwise new ones are issued.
 pub(crate) fn with_certificates<'a>(
     object: &ObjectKey,
     manifest: &'a Value,
     live: Option<&Value>,
-) -> Result<Cow<'a, Value>, String> {
+) -> Result<Cow<'a, Value>, IssueError> {
     if object.kind != Kind::Secret {
         return Ok(Cow::Borrowed(manifest));
     }
@@ -53,8 +68,8 @@ pub(crate) fn with_certificates<'a>(
         None => {
             let key = live.map(ca_key).transpose()?;
             let now = Timestamp::now();
-            let issued = issue_certificates(manifest, key, (now, expiry(manifest, live, now)));
-            issued.map_err(|error| format!("issuing certificates for {object}: {error}"))?
+            let issued = issue_certificates(manifest, key, now, expiry(manifest, live, now));
+            issued.map_err(|cause| IssueError::Signing { secret: object.clone(), cause })?
         }
     };
     let mut manifest = manifest.clone();
@@ -81,18 +96,19 @@ pub(crate) async fn read_secret_files<'a>(
     names.iter().map(file).collect()
 }
 
-fn ca_key(secret: &Value) -> Result<KeyPair, String> {
+fn ca_key(secret: &Value) -> Result<KeyPair, IssueError> {
     let encoded = secret["data"][CA_KEY].as_str().unwrap_or_default();
     let key = STANDARD.decode(encoded).ok().and_then(|key| String::from_utf8(key).ok());
     let key = key.and_then(|key| KeyPair::from_pem(&key).ok());
-    key.ok_or_else(|| format!("`{CA_KEY}` in the Secret is not a valid private key"))
+    key.ok_or(IssueError::InvalidCaKey)
 }
 
 /// Issues the CA certificate and the certificates that it signs, and returns them as the `data` of a Secret.
 fn issue_certificates(
     manifest: &Value,
     ca: Option<KeyPair>,
-    (now, until): (Timestamp, Timestamp),
+    now: Timestamp,
+    until: Timestamp,
 ) -> Result<Value, Error> {
     let mut params = with_name_and_validity(
         CertificateParams::default(),
@@ -297,8 +313,9 @@ mod tests {
         let mut live =
             with_certificates(&key(), &manifest_for("1"), None).expect("valid input").into_owned();
         live["data"]["ca.key"] = json!(STANDARD.encode("swordfish"));
-        let message =
-            with_certificates(&key(), &manifest_for("2"), Some(&live)).expect_err("no key");
+        let message = with_certificates(&key(), &manifest_for("2"), Some(&live))
+            .expect_err("no key")
+            .to_string();
         assert_eq!(message, "`ca.key` in the Secret is not a valid private key");
         let service = ObjectKey::namespaced(Kind::Service, "tsdb", "power");
         let manifest = json!({ "kind": "Service" });

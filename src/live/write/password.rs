@@ -14,7 +14,7 @@ const SYMBOL: char = '_';
 const ATTEMPTS_MAX: usize = 64;
 
 /// Returns the manifest of a Secret, with `user` and a random password as its data.
-pub(crate) fn with_password(manifest: &Value, user: &str) -> Result<Value, String> {
+pub(crate) fn with_password(manifest: &Value, user: &str) -> Result<Value, RandomSourceError> {
     let password = generate()?;
     let mut manifest = manifest.clone();
     manifest["data"] =
@@ -22,17 +22,15 @@ pub(crate) fn with_password(manifest: &Value, user: &str) -> Result<Value, Strin
     Ok(manifest)
 }
 
-pub(crate) fn generate() -> Result<String, String> {
-    draw().ok_or_else(|| {
-        "cannot generate a password: the system's random number generator failed".to_owned()
-    })
-}
+#[derive(Debug, thiserror::Error)]
+#[error("cannot generate a password: the system's random number generator failed")]
+pub(crate) struct RandomSourceError;
 
-fn draw() -> Option<String> {
+pub(crate) fn generate() -> Result<String, RandomSourceError> {
     let random = rustls::crypto::ring::default_provider().secure_random;
     for _ in 0..ATTEMPTS_MAX {
         let mut bytes = [0; 16 * LENGTH];
-        random.fill(&mut bytes).ok()?;
+        random.fill(&mut bytes).map_err(|_| RandomSourceError)?;
         // Discarding the other bytes keeps all letters and digits equally likely.
         let characters = bytes.into_iter().filter(u8::is_ascii_alphanumeric).map(char::from);
         let mut password: String = characters.take(LENGTH - 1).collect();
@@ -41,10 +39,10 @@ fn draw() -> Option<String> {
             && kinds.iter().all(|is_kind| password.chars().any(|character| is_kind(&character)))
         {
             password.insert(LENGTH / 2, SYMBOL);
-            return Some(password);
+            return Ok(password);
         }
     }
-    None
+    Err(RandomSourceError)
 }
 
 #[cfg(test)]
@@ -58,7 +56,7 @@ mod tests {
 
     #[test]
     fn passwords_differ_and_suit_every_engine() {
-        let passwords: BTreeSet<String> = (0..500).filter_map(|_| draw()).collect();
+        let passwords: BTreeSet<String> = (0..500).filter_map(|_| generate().ok()).collect();
         assert_eq!(passwords.len(), 500);
         for password in &passwords {
             assert!(

@@ -21,7 +21,7 @@ use crate::live::write::requests::GracePeriod;
 use crate::observed::{DatabaseScope, DatabaseView};
 use crate::plan::actions::update::PlannedUpdate;
 use crate::plan::actions::{expansion, job, labels, scale, takeover, volume};
-use crate::plan::identity::ClaimOwners;
+use crate::plan::identity::{self, ClaimOwners};
 use crate::plan::step::Action;
 use crate::world::{StepOutput, WriteError};
 
@@ -41,7 +41,7 @@ pub(crate) async fn perform(
             remove(api, object, uid, GracePeriod::Default).await
         }
         Action::Delete { object, uid, shutdown: Some(shutdown) } => {
-            stop_foreign_pod(api, (object, uid), shutdown).await
+            stop_foreign_pod(api, object, uid, shutdown).await
         }
         Action::TakeOver { object: key, uid, patch } => {
             let compute_patch = |live: &Value| takeover::takeover_patch(key, live, uid, patch);
@@ -88,7 +88,7 @@ pub(crate) async fn perform(
             identify(api, stack, database, cluster_id, claims).await
         }
         Action::Restart { pod, uid, container, command } => {
-            exec(api, (pod, uid), container, command).await
+            exec(api, pod, uid, container, command).await
         }
         Action::ForceDeletePod { pod, uid } => remove(api, pod, uid, GracePeriod::None).await,
         Action::DeleteEmptySet { object, uid } => delete_empty_stateful_set(api, object, uid).await,

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::engine::{CommandOutput, PodCommand, ResponseError};
+use crate::engine::{CommandOutput, MalformedOutput, PodCommand, ResponseError};
 use crate::iotdb::backup::sql;
 use crate::iotdb::databases::is_tree_model;
 use crate::iotdb::queries::ALL_TTL;
@@ -68,7 +68,7 @@ pub(in crate::iotdb) fn command(statement: &Statement) -> Option<PodCommand> {
     Some(PodCommand { container: "datanode", argv, parse_response })
 }
 
-fn parse_response(output: &CommandOutput) -> Result<Answer, String> {
+fn parse_response(output: &CommandOutput) -> Result<Answer, MalformedOutput> {
     if output.exit_code != 0 {
         // The script prints a dot for each file, so that proxies do not close an idle connection.
         let message = output.stderr.lines().last().unwrap_or_default().trim_matches('.').to_owned();

@@ -77,7 +77,7 @@ fn node_list_decodes_omitted_zero_fields() {
         assert_eq!(encode_reply("node status", &answer), (0, String::new(), bytes(message)));
     }
     let truncated = (list.parse_response)(0, "", &bytes("1206"));
-    assert!(truncated.is_err_and(|why| why.starts_with("cannot decode the node list: ")));
+    assert!(truncated.unwrap_err().to_string().starts_with("cannot decode the node list: "));
     assert_eq!(encode_reply("node status", &Answer::Accepted).0, 13, "gRPC status INTERNAL");
 }
 

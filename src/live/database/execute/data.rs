@@ -4,29 +4,28 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use db_engine::backup::{Answers, Backups, Instruction, QueryResult, Unanswered};
+use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
-use db_engine::engine::{CommandOutput, Request};
+use db_engine::engine::{CommandOutput, MalformedOutput, Request};
 use db_engine::statement::{Answer, Mode, Statement};
 use tokio::time::{sleep, timeout};
 
 use crate::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
-use crate::backup::worker::{
-    WorkerCommand, {self},
-};
+use crate::backup::worker::{self, WorkerCommand};
 use crate::k8s::object::ObjectKey;
 use crate::live::client::request::ApiClient;
-use crate::live::database::login::{LoginCandidates, logins};
-use crate::live::database::query_error::{
+use crate::live::database::errors::{
     MEMBER_TIMEOUT, MEMBERS_MAX, QueryError, summarize_errors, timeout_error,
 };
+use crate::live::database::login::{LoginCandidates, logins};
+use crate::live::database::secret::SecretReadError;
 use crate::live::database::session::Session;
 use crate::live::database::transport::{Transport, transports};
-use crate::live::exec::detached::{
-    DetachedCommand, {self},
-};
-use crate::live::exec::run_argv;
-use crate::live::write::password;
+use crate::live::exec::detached::{self, DetachedCommand};
+use crate::live::exec::{ExecError, ExecTarget, run_argv};
+use crate::live::write::password::{self, RandomSourceError};
 use crate::observed::DatabaseScope;
+use crate::world::ReadError;
 
 /// The timeout of one query or change. A fingerprint query reads a whole table.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -44,16 +43,46 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Reads a script and its arguments from the input, because an exec request carries its arguments in a URL of limited length.
 const LAUNCHER: &str = r#"mapfile -t -d '' words; set -- "${words[@]:1}"; eval "${words[0]}""#;
 
+/// The reason why a request of a backup or a restore failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DataAccessError {
+    #[error("tsinfra cannot back up {}", .0.title())]
+    UnsupportedEngine(EngineKind),
+    #[error("`{0}` is not a command")]
+    NotACommand(String),
+    #[error("the member is not ready")]
+    MemberNotReady,
+    #[error("no login")]
+    NoLogin,
+    #[error("`{statement}`: no response within {}s", limit.as_secs())]
+    Timeout { statement: String, limit: Duration },
+    /// The database rejected a statement, or its response is unusable.
+    #[error("{0}")]
+    Database(String),
+    #[error(transparent)]
+    ListPods(#[from] ReadError),
+    #[error(transparent)]
+    Credentials(#[from] SecretReadError),
+    #[error(transparent)]
+    Query(#[from] QueryError),
+    #[error(transparent)]
+    Exec(#[from] ExecError),
+    #[error(transparent)]
+    Output(#[from] MalformedOutput),
+    #[error(transparent)]
+    Password(#[from] RandomSourceError),
+}
+
 pub(crate) async fn access(
     api: &ApiClient,
     request: &DataRequest<'_>,
-) -> Result<DataResponse, String> {
+) -> Result<DataResponse, DataAccessError> {
     Ok(match *request {
         DataRequest::Query(scope, statement) => {
-            let members = transports(api, scope).await.map_err(|error| error.to_string())?;
+            let members = transports(api, scope).await?;
             let logins = logins(api, scope).await?;
             DataResponse::Query(
-                send(&mut connect((api, scope), &members, &logins).await?, statement).await?,
+                send(&mut connect(api, scope, &members, &logins).await?, statement).await?,
             )
         }
         DataRequest::Command(scope, pod, statement) => {
@@ -78,11 +107,8 @@ pub(crate) async fn access(
     })
 }
 
-fn engine(scope: &DatabaseScope) -> Result<&'static dyn Backups, String> {
-    driver(scope.engine)
-        .info()
-        .backups
-        .ok_or_else(|| format!("tsinfra cannot back up {}", scope.engine.title()))
+fn engine(scope: &DatabaseScope) -> Result<&'static dyn Backups, DataAccessError> {
+    driver(scope.engine).info().backups.ok_or(DataAccessError::UnsupportedEngine(scope.engine))
 }
 
 /// Runs a statement that is a command in a pod. It needs no login, and does not use the stack's `connect.url`.
@@ -91,29 +117,27 @@ async fn run_command(
     scope: &DatabaseScope,
     pod: &str,
     statement: &Statement,
-) -> Result<Answer, String> {
+) -> Result<Answer, DataAccessError> {
     let Request::Exec(command) = driver(scope.engine).request(statement) else {
-        return Err(format!("`{}` is not a command", statement.text));
+        return Err(DataAccessError::NotACommand(statement.text.clone()));
     };
-    let members = transports(api, &DatabaseScope { url: None, ..scope.clone() })
-        .await
-        .map_err(|error| error.to_string())?;
+    let members = transports(api, &DatabaseScope { url: None, ..scope.clone() }).await?;
     let Some(Transport::Pod { container, .. }) = members.iter().find(|member| member.name() == pod)
     else {
-        return Err("the member is not ready".to_owned());
+        return Err(DataAccessError::MemberNotReady);
     };
     let container = container.as_deref().unwrap_or(command.container);
-    (command.parse_response)(
-        &run_argv(api, (&scope.namespace, pod), (container, &command.argv), "").await?,
-    )
+    let target = ExecTarget { namespace: &scope.namespace, pod, container };
+    Ok((command.parse_response)(&run_argv(api, target, &command.argv, "").await?)?)
 }
 
 /// Logs in to the first of these members that responds.
 async fn connect<'a>(
-    (api, scope): (&'a ApiClient, &'a DatabaseScope),
+    api: &'a ApiClient,
+    scope: &'a DatabaseScope,
     members: &'a [Transport],
     logins: &'a LoginCandidates<'a>,
-) -> Result<Session<'a>, String> {
+) -> Result<Session<'a>, DataAccessError> {
     let mut failures = Vec::new();
     for transport in members.iter().take(MEMBERS_MAX) {
         let open = async {
@@ -127,26 +151,26 @@ async fn connect<'a>(
             .flatten()
         {
             Ok(session) => return Ok(session),
-            Err(QueryError::AllMembers(why)) => return Err(why.message),
+            Err(error @ QueryError::AllMembers(_)) => return Err(error.into()),
             Err(QueryError::Member(why)) => {
                 failures.push((transport.name().to_owned(), why.message))
             }
         }
     }
     Err(if failures.is_empty() {
-        "the member is not ready".to_owned()
+        DataAccessError::MemberNotReady
     } else {
-        summarize_errors(&failures)
+        QueryError::member(summarize_errors(&failures)).into()
     })
 }
 
-async fn send(session: &mut Session<'_>, statement: &Statement) -> Result<Answer, String> {
+async fn send(session: &mut Session<'_>, statement: &Statement) -> Result<Answer, DataAccessError> {
     let limit =
         if statement.mode == Mode::LongRunning { TRANSFER_TIMEOUT } else { STATEMENT_TIMEOUT };
     let (text, mut attempts) = (statement.redacted(), 1);
     loop {
         let answer = timeout(limit, session.send_redacted(statement, &text)).await;
-        match answer.map_err(|_| format!("`{text}`: no response within {}s", limit.as_secs()))?? {
+        match answer.map_err(|_| DataAccessError::Timeout { statement: text.clone(), limit })?? {
             Answer::Refused { code, message }
                 if attempts < ATTEMPTS_MAX && session.engine.is_transient_error(code, &message) =>
             {
@@ -163,22 +187,19 @@ async fn read<T>(
     api: &ApiClient,
     scope: &DatabaseScope,
     evaluate: impl Fn(&dyn Backups, &Answers) -> QueryResult<T>,
-) -> Result<T, String> {
+) -> Result<T, DataAccessError> {
     let (engine, mut answers) = (engine(scope)?, Answers::default());
     let mut next = evaluate(engine, &answers);
     if let Ok(result) = next {
         return Ok(result);
     }
-    let (members, logins) = (
-        transports(api, scope).await.map_err(|error| error.to_string())?,
-        logins(api, scope).await?,
-    );
-    let mut session = connect((api, scope), &members, &logins).await?;
+    let (members, logins) = (transports(api, scope).await?, logins(api, scope).await?);
+    let mut session = connect(api, scope, &members, &logins).await?;
     loop {
         // Each round adds a response, and a read needs finitely many.
         for query in match next {
             Ok(result) => return Ok(result),
-            Err(Unanswered::Failed(why)) => return Err(why),
+            Err(Unanswered::Failed(why)) => return Err(DataAccessError::Database(why)),
             Err(Unanswered::Queries(queries)) => queries,
         } {
             let answer = send(&mut session, &query).await?;
@@ -193,9 +214,9 @@ async fn operate(
     scope: &DatabaseScope,
     member: &MemberHandle,
     operation: DataOperation<'_>,
-) -> Result<(), String> {
+) -> Result<(), DataAccessError> {
     let (engine, logins) = (engine(scope)?, logins(api, scope).await?);
-    let mut members = transports(api, scope).await.map_err(|error| error.to_string())?;
+    let mut members = transports(api, scope).await?;
     members.retain(|transport| transport.name() == member.pod.name);
     let mut session = None;
     let mut pending =
@@ -205,25 +226,23 @@ async fn operate(
             Instruction::Sql(statement) => {
                 let session = match &mut session {
                     Some(session) => session,
-                    none => none.insert(connect((api, scope), &members, &logins).await?),
+                    none => none.insert(connect(api, scope, &members, &logins).await?),
                 };
                 if let rejection @ Answer::Refused { .. } = send(session, &statement).await? {
-                    statement.check_accepted(rejection)?;
+                    statement.check_accepted(rejection).map_err(DataAccessError::Database)?;
                 }
             }
             Instruction::Script { text, arguments } => {
                 // The database may close a connection that is idle during the script.
                 session = None;
-                let (_, login) = logins.in_order().first().copied().ok_or("no login")?;
+                let (_, login) =
+                    logins.in_order().first().copied().ok_or(DataAccessError::NoLogin)?;
                 let argv = ["bash", "-c", LAUNCHER, "tsinfra"].map(str::to_owned).into();
                 let words = [text].into_iter().chain(arguments.iter().map(String::as_str));
                 let input: String = words.flat_map(|word| [word, "\0"]).collect();
-                let (pod, container, directory) =
-                    (&member.pod, member.container.as_str(), engine.staging_directory());
                 let script = DetachedCommand {
-                    pod,
-                    container,
-                    directory,
+                    target: ExecTarget::new(&member.pod, &member.container),
+                    directory: engine.staging_directory(),
                     argv,
                     login: (&login.user, &login.password),
                     input: &input,
@@ -232,7 +251,8 @@ async fn operate(
                 if output.exit_code != 0 {
                     let text =
                         if output.stderr.trim().is_empty() { output.stdout } else { output.stderr };
-                    return Err(logins.redact_error(worker::cause(&text)));
+                    let cause = logins.redact_error(worker::cause(&text));
+                    return Err(ExecError::ScriptFailed(cause).into());
                 }
                 if let DataOperation::Import(_, target) = operation {
                     let next = engine.after_import_script(target, &member.version, &output.stdout);
@@ -248,19 +268,20 @@ async fn run_worker(
     api: &ApiClient,
     pod: &ObjectKey,
     command: &WorkerCommand,
-) -> Result<CommandOutput, String> {
+) -> Result<CommandOutput, ExecError> {
     let ((arguments, input), container) = (command.arguments(), worker::CONTAINER);
     let argv: Vec<String> = ["sh", "-c", worker::SCRIPT, container]
         .map(str::to_owned)
         .into_iter()
         .chain(arguments)
         .collect();
+    let target = ExecTarget::new(pod, container);
     match command {
         WorkerCommand::Heartbeat => {
-            detached::request(api, (pod, container), &argv, "", HEARTBEAT_TIMEOUT).await
+            detached::request(api, target, &argv, "", HEARTBEAT_TIMEOUT).await
         }
         _ => {
-            DetachedCommand { pod, container, directory: "/tmp", argv, login: ("", ""), input }
+            DetachedCommand { target, directory: "/tmp", argv, login: ("", ""), input }
                 .run(api)
                 .await
         }

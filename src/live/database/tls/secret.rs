@@ -16,13 +16,13 @@ use webpki::{EndEntityCert, KeyUsage};
 use crate::k8s::object::ObjectKey;
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::client::trust::KubeconfigVerifier;
-use crate::live::database::secret::decode_key;
+use crate::live::database::secret::{SecretDefect, SecretReadError, decode_key};
 use crate::observed::SuppliedCertificate;
 use crate::observed::certificates::served::fingerprint;
 use crate::observed::certificates::{CA_FILE, SERVER_FILES};
 use crate::world::ReadError;
 
-/// The public parts of a Secret. Errors are worded to follow the Secret's name, as in "has no key".
+/// The public parts of a Secret.
 #[derive(Debug)]
 pub(super) struct ServerSecret {
     /// The server certificate, and then its intermediate CAs. Never empty.
@@ -34,21 +34,17 @@ pub(super) struct ServerSecret {
 
 impl ServerSecret {
     /// Parses a Secret. Without `ca.crt`, which ACME issuers omit, the system's CA certificates are trusted.
-    pub(super) fn parse(secret: &Value) -> Result<Self, String> {
+    pub(super) fn parse(secret: &Value) -> Result<Self, SecretDefect> {
         let [file, _] = SERVER_FILES;
         let chain = certificates(secret, file)?;
         let name =
             chain.first().and_then(dns_name).and_then(|name| ServerName::try_from(name).ok());
-        let name = name.ok_or_else(|| {
-            format!(
-                "has a certificate in `{file}` without a DNS name in its subject alternative names"
-            )
-        })?;
+        let name = name.ok_or(SecretDefect::NoDnsName(file))?;
         let verifier = match secret["data"][CA_FILE].as_str().unwrap_or_default() {
             "" => system_verifier(),
             _ => verifier(certificates(secret, CA_FILE)?),
         };
-        let verifier = verifier.ok_or(format!("has no usable CA certificate in `{CA_FILE}`"))?;
+        let verifier = verifier.ok_or(SecretDefect::InvalidCa(CA_FILE))?;
         Ok(Self { chain, verifier, name })
     }
 
@@ -58,7 +54,8 @@ impl ServerSecret {
 
     pub(super) fn verify(
         &self,
-        (certificate, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         at: UnixTime,
     ) -> Result<(), Error> {
         self.verifier.verify_server_cert(certificate, intermediates, &self.name, &[], at).map(drop)
@@ -69,20 +66,20 @@ impl ServerSecret {
 pub(crate) async fn read_supplied(
     api: &ApiClient,
     key: &ObjectKey,
-) -> Result<Result<SuppliedCertificate, String>, ReadError> {
+) -> Result<Result<SuppliedCertificate, SecretReadError>, ReadError> {
     let attributes = request_attributes("get", key.kind, key.namespace.as_deref());
     let found = api.find(key).await;
     let found =
         found.map_err(|error| error.to_read_error(format!("reading {key}"), &attributes))?;
-    let inspected = found.ok_or("does not exist".to_owned());
+    let inspected = found.ok_or(SecretDefect::Missing);
     let inspected = inspected.and_then(|secret| inspect(&secret, UnixTime::now()));
-    Ok(inspected.map_err(|why| format!("{key} {why}")))
+    Ok(inspected.map_err(|defect| SecretReadError::Unusable { secret: key.clone(), defect }))
 }
 
-pub(super) fn inspect(secret: &Value, now: UnixTime) -> Result<SuppliedCertificate, String> {
+pub(super) fn inspect(secret: &Value, now: UnixTime) -> Result<SuppliedCertificate, SecretDefect> {
     let [file, key_file] = SERVER_FILES;
     let parsed = ServerSecret::parse(secret)?;
-    let invalid = || format!("has no usable certificate in `{file}`");
+    let invalid = || SecretDefect::InvalidCertificate(file);
     let (certificate, intermediates) = parsed.chain.split_first().ok_or_else(invalid)?;
     let (from, until) = validity(certificate).ok_or_else(invalid)?;
     let time = |time: UnixTime| Timestamp::from_second(time.as_secs().try_into().ok()?).ok();
@@ -90,9 +87,9 @@ pub(super) fn inspect(secret: &Value, now: UnixTime) -> Result<SuppliedCertifica
     let (valid_from, expiry) =
         (time(from).ok_or_else(invalid)?, time(until).unwrap_or(Timestamp::MAX));
     if until < now {
-        return Err(format!("has a certificate that expired at {expiry}"));
+        return Err(SecretDefect::Expired(expiry));
     }
-    let invalid_key = || format!("has no usable, unencrypted private key in `{key_file}`");
+    let invalid_key = || SecretDefect::InvalidKey(key_file);
     let key = PrivateKeyDer::from_pem_slice(&decode_key(secret, key_file)?);
     let pair = CertifiedKey::from_der(
         parsed.chain.clone(),
@@ -101,22 +98,23 @@ pub(super) fn inspect(secret: &Value, now: UnixTime) -> Result<SuppliedCertifica
     );
     pair.map_err(|error| match error {
         Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
-            format!("has a `{key_file}` that does not match `{file}`")
+            SecretDefect::KeyMismatch { key: key_file, certificate: file }
         }
         _ => invalid_key(),
     })?;
-    parsed.verify((certificate, intermediates), now).map_err(|error| {
-        format!("has a certificate that does not verify against `{CA_FILE}`: {error}")
-    })?;
+    parsed
+        .verify(certificate, intermediates, now)
+        .map_err(|cause| SecretDefect::Untrusted { ca: CA_FILE, cause: cause.into() })?;
     Ok(SuppliedCertificate { fingerprint: fingerprint(certificate), valid_from, expiry })
 }
 
-fn certificates(secret: &Value, file: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+fn certificates(
+    secret: &Value,
+    file: &'static str,
+) -> Result<Vec<CertificateDer<'static>>, SecretDefect> {
     let all: Result<Vec<_>, _> =
         CertificateDer::pem_slice_iter(&decode_key(secret, file)?).collect();
-    all.ok()
-        .filter(|chain| !chain.is_empty())
-        .ok_or(format!("has no usable certificate in `{file}`"))
+    all.ok().filter(|chain| !chain.is_empty()).ok_or(SecretDefect::InvalidCertificate(file))
 }
 
 fn verifier(trusted: Vec<CertificateDer<'static>>) -> Option<KubeconfigVerifier> {

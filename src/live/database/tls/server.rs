@@ -23,7 +23,8 @@ use tokio_rustls::TlsConnector;
 use super::secret::{ServerSecret, dns_name, system_verifier, validity};
 use crate::live::client::request::ApiClient;
 use crate::live::client::trust::KubeconfigVerifier;
-use crate::live::database::secret;
+use crate::live::database::errors::ConnectionError;
+use crate::live::database::secret::{self, SecretReadError};
 use crate::live::database::stream::ByteStream;
 use crate::observed::DatabaseScope;
 use crate::observed::certificates::served::{ServedCertificate, fingerprint};
@@ -49,7 +50,7 @@ impl MemberVerifier {
         scope: &DatabaseScope,
         served: impl IntoIterator<Item = &ServedCertificate>,
         allows_gateway: bool,
-    ) -> Result<Arc<Self>, String> {
+    ) -> Result<Arc<Self>, SecretReadError> {
         let (mut names, mut fingerprints) = (BTreeMap::new(), BTreeSet::new());
         for ServedCertificate { secret, fingerprint } in served {
             names.insert(secret, fingerprint.is_none());
@@ -57,11 +58,9 @@ impl MemberVerifier {
         }
         let mut secrets = Vec::new();
         for (name, is_generated) in names {
-            let read = secret::read(api, scope, (name, "certificates")).await;
-            let parsed = read.and_then(|(address, secret)| {
-                ServerSecret::parse(&secret).map_err(|why| format!("{address} {why}"))
-            });
-            match parsed {
+            match secret::read(api, secret::key(scope, name), "certificates", ServerSecret::parse)
+                .await
+            {
                 Ok(mut secret) => {
                     // Running members may lack a name that was added later.
                     if let (true, Ok(name)) = (is_generated, ServerName::try_from(LOCALHOST)) {
@@ -85,18 +84,18 @@ impl MemberVerifier {
         self: &Arc<Self>,
         stream: Box<dyn ByteStream>,
         host: &str,
-    ) -> Result<(Box<dyn ByteStream>, Option<String>), String> {
+    ) -> Result<(Box<dyn ByteStream>, Option<String>), ConnectionError> {
         let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
+            .map_err(ConnectionError::io)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::<Self>::clone(self))
             .with_no_client_auth();
-        let host = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
+        let host = ServerName::try_from(host.to_owned()).map_err(ConnectionError::io)?;
         let connect =
             TlsConnector::from(Arc::new(config)).connect(host.clone(), TokioIo::new(stream));
         let stream =
-            connect.await.map_err(|error| format!("TLS handshake: {}", with_causes(&error)))?;
+            connect.await.map_err(|error| ConnectionError::TlsHandshake(with_causes(&error)))?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let lacks_host = |certificate: &&CertificateDer<'_>| {
             ParsedCertificate::try_from(*certificate)
@@ -125,7 +124,7 @@ impl ServerCertVerifier for MemberVerifier {
         let mut error = Error::from(CertificateError::UnknownIssuer);
         for (secret, is_generated) in &self.secrets {
             let at = if *is_generated || is_current { last_valid } else { now };
-            match secret.verify((certificate, intermediates), at) {
+            match secret.verify(certificate, intermediates, at) {
                 Ok(()) => return Ok(ServerCertVerified::assertion()),
                 Err(why) => error = why,
             }

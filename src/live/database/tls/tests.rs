@@ -53,6 +53,7 @@ fn unusable_secrets_are_explained() {
     assert!(
         inspect(&secret, day(400))
             .expect_err("expired")
+            .to_string()
             .ends_with("expired at 2027-01-01T00:00:00Z")
     );
     let (other, by_address) =
@@ -69,7 +70,7 @@ fn unusable_secrets_are_explained() {
     ] {
         let mut broken = secret.clone();
         broken["data"][file] = value.clone();
-        let message = inspect(&broken, day(9)).expect_err(why);
+        let message = inspect(&broken, day(9)).expect_err(why).to_string();
         assert!(message.contains(why) && !message.contains("swordfish"), "{message}");
     }
 }

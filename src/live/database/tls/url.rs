@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use super::server::MemberVerifier;
 use crate::live::client::request::ApiClient;
+use crate::live::database::errors::ConnectionError;
 use crate::live::database::stream::ByteStream;
 use crate::live::database::transport::Transport;
 use crate::observed::DatabaseScope;
@@ -62,22 +63,21 @@ impl TlsUrl {
         &self,
         api: &ApiClient,
         scope: &DatabaseScope,
-    ) -> Result<(Box<dyn ByteStream>, Option<String>), String> {
-        let uri: Uri = self.url.parse().map_err(|_| "invalid URL".to_owned())?;
+    ) -> Result<(Box<dyn ByteStream>, Option<String>), ConnectionError> {
+        let uri: Uri = self.url.parse().map_err(|_| ConnectionError::InvalidUrl)?;
         let is_https = is_https(&self.url);
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let port = uri.port_u16().unwrap_or(if is_https { 443 } else { 80 });
         let verifier = MemberVerifier::load(api, scope, &self.served, is_https).await?;
         let attempt = async || {
-            let stream =
-                TcpStream::connect((host, port)).await.map_err(|error| error.to_string())?;
+            let stream = TcpStream::connect((host, port)).await.map_err(ConnectionError::io)?;
             verifier.handshake(Box::new(TokioIo::new(stream)), host).await
         };
         for _ in (1..MIXED_ATTEMPTS).filter(|_| self.is_mixed) {
             match timeout(MIXED_TIMEOUT, attempt()).await {
                 Ok(Ok(connected)) => return Ok(connected),
                 Ok(Err(_)) => {}
-                Err(_) => return Err("TLS handshake: no response".to_owned()),
+                Err(_) => return Err(ConnectionError::TlsHandshake("no response".to_owned())),
             }
         }
         attempt().await

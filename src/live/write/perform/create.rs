@@ -30,10 +30,11 @@ pub(super) async fn create_object(
     let operation = format!("creating {object}");
     let attributes = request_attributes("create", object.kind, object.namespace.as_deref());
     let sent = match generated_for(manifest) {
-        Some(user) => with_password(manifest, user).map(Cow::Owned),
-        None => with_certificates(object, manifest, None),
+        Some(user) => with_password(manifest, user)
+            .map(Cow::Owned)
+            .map_err(|error| WriteError::Denied(error.to_string()))?,
+        None => with_certificates(object, manifest, None)?,
     };
-    let sent = sent.map_err(WriteError::Denied)?;
     let mut last_error: Option<ApiError> = None;
     for attempt in 0..MAX_ATTEMPTS {
         let error = match (send(api, object, &sent).await, &last_error) {

@@ -55,14 +55,15 @@ pub(crate) async fn remove(
 /// Deletes a pod that another tool created, and then signals its database process directly.
 pub(super) async fn stop_foreign_pod(
     api: &ApiClient,
-    (pod, uid): (&ObjectKey, &str),
+    pod: &ObjectKey,
+    uid: &str,
     shutdown: &ForeignShutdown,
 ) -> Result<(), WriteError> {
     remove(api, pod, uid, GracePeriod::Seconds(shutdown.grace_seconds)).await?;
     if let Some(container) = &shutdown.container {
         // The command fails if the container has already stopped, or stops with it. The pod's deletion is the result in any case.
         let command = ["/bin/sh", "-c", "kill -TERM -1"].map(str::to_owned);
-        let _ = exec(api, (pod, uid), container, &command).await;
+        let _ = exec(api, pod, uid, container, &command).await;
     }
     Ok(())
 }

@@ -57,8 +57,7 @@ impl Update<'_> {
         let (error, is_reported) = match take_back_fields(self.api, object, manifest, live).await {
             Err(error) => (error, false),
             Ok(live) => {
-                let sent =
-                    with_certificates(object, manifest, Some(&live)).map_err(WriteError::Denied)?;
+                let sent = with_certificates(object, manifest, Some(&live))?;
                 let request = apply(object, &sent, Some(uid), self.force, WriteMode::Real)
                     .with_resource_version(&live["metadata"]["resourceVersion"]);
                 let Err(error) = self.api.send(&request).await else { return Ok(None) };
