@@ -28,19 +28,44 @@ pub struct DatabaseChange {
     pub condition: DatabaseCondition,
 }
 
-impl DatabaseChange {
-    /// A change that creates a database, or alters its replica count or retention.
-    pub(crate) fn for_database(
-        name: &str,
-        (operation, title): (&str, String),
+/// The state that a change gives a database, in engines with a replica count for each database.
+#[derive(Clone, Copy)]
+pub(crate) struct DatabaseTarget<'a> {
+    name: &'a str,
+    replicas: u32,
+    /// `None` accepts any retention.
+    retention_days: Option<u32>,
+}
+
+impl<'a> DatabaseTarget<'a> {
+    pub(crate) fn new(name: &'a str, replicas: u32, retention_days: Option<u32>) -> Self {
+        Self { name, replicas, retention_days }
+    }
+
+    pub(crate) fn create(self, statement: Statement) -> DatabaseChange {
+        let title = format!("create database `{}`", self.name);
+        self.change("create", &title, "the stack declares it and it does not exist", statement)
+    }
+
+    pub(crate) fn set_replicas(self, current: u32, statement: Statement) -> DatabaseChange {
+        let Self { name, replicas, .. } = self;
+        let plural = if replicas == 1 { "" } else { "s" };
+        let title = format!("change database `{name}` to {replicas} replica{plural}");
+        let reason = format!("the replica count is {current}, but the stack sets {replicas}");
+        self.change("replicate", &title, &reason, statement)
+    }
+
+    pub(crate) fn change(
+        self,
+        operation: &str,
+        title: &str,
         reason: &str,
         statement: Statement,
-        (replicas, retention_days): (u32, Option<u32>),
-    ) -> Self {
-        let text = &statement.text;
+    ) -> DatabaseChange {
+        let (Self { name, replicas, retention_days }, text) = (self, &statement.text);
         // TDengine statements already contain backquotes.
         let quote = if text.contains('`') { "" } else { "`" };
-        Self {
+        DatabaseChange {
             name: format!("database/{name}/{operation}"),
             title: format!("{title}: {quote}{text}{quote}"),
             reason: reason.to_owned(),

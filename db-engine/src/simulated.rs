@@ -31,7 +31,7 @@ impl Simulated {
             EngineKind::Iotdb => Self::Iotdb(IotdbSim::from_first_process(first, id, build_info)),
             EngineKind::Tdengine => Self::Tdengine(TdengineSim::from_first_process(first, id)),
             EngineKind::Kaiwudb(variant) => {
-                Self::Kaiwudb(KaiwudbSim::from_first_process(first, (variant, id)))
+                Self::Kaiwudb(KaiwudbSim::new(variant, id, &first.version()))
             }
         }
     }

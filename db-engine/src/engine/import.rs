@@ -88,7 +88,8 @@ pub struct ForeignConfig {
 }
 
 impl ForeignConfig {
-    pub(crate) fn new(role: Role, (data_dir, log_dir): (&str, &str)) -> Self {
+    pub(crate) fn new(role: Role, engine: &impl Import) -> Self {
+        let (data_dir, log_dir) = engine.directories();
         Self {
             role,
             settings: BTreeMap::new(),

@@ -146,7 +146,7 @@ pub(super) fn pending_changes(
     let errors: Vec<Unsupported> = cluster
         .databases
         .iter()
-        .filter_map(|database| check(cluster, topology, database).err())
+        .filter_map(|(name, wanted)| check(cluster, topology, name, wanted).err())
         .collect();
     if !errors.is_empty() {
         return Err(errors);
@@ -177,7 +177,8 @@ pub(super) fn pending_changes(
 fn check(
     cluster: &ClusterSpec,
     topology: &Topology,
-    (name, wanted): (&String, &DatabaseSpec),
+    name: &str,
+    wanted: &DatabaseSpec,
 ) -> Result<(), Unsupported> {
     let (version, release) = (&cluster.version, releases::for_version(&cluster.version));
     if !is_tree_model(name) && !release.has_tables {
@@ -236,12 +237,7 @@ fn create(name: &str, ttl: Option<u64>) -> DatabaseChange {
     let model = if is_tree_model(name) { "tree" } else { "table" };
     let with = ttl.map(|ms| format!(" with TTL {}", format_period(ms))).unwrap_or_default();
     let title = format!("create {model}-model database `{name}`{with}");
-    change(
-        (name, "create"),
-        (title, "the stack declares it and it does not exist".to_owned()),
-        text,
-        ttl,
-    )
+    change(name, "create", &title, "the stack declares it and it does not exist", text, ttl)
 }
 
 fn set_ttl(name: &str, current: u64, ms: u64) -> DatabaseChange {
@@ -262,12 +258,14 @@ fn set_ttl(name: &str, current: u64, ms: u64) -> DatabaseChange {
         (false, _) => format!("set the TTL of new tables in database `{name}` to {ttl}"),
     };
     let reason = format!("the stack sets a different TTL than {}", format_period(current));
-    change((name, TTL), (title, reason), text, Some(ms))
+    change(name, TTL, &title, &reason, text, Some(ms))
 }
 
 fn change(
-    (name, operation): (&str, &str),
-    (title, reason): (String, String),
+    name: &str,
+    operation: &str,
+    title: &str,
+    reason: &str,
     text: String,
     ttl: Option<u64>,
 ) -> DatabaseChange {
@@ -276,7 +274,7 @@ fn change(
     DatabaseChange {
         name: format!("database/{name}/{operation}"),
         title,
-        reason,
+        reason: reason.to_owned(),
         member: None,
         statement: Some(if is_tree_model(name) {
             statement

@@ -106,7 +106,7 @@ pub(super) fn parse_regions(
         }
         let rows = Rows::non_empty(REGIONS, Some(response))?;
         let slots = rows.counts("TimeSlotNum")?.into_iter().zip(rows.counts("SeriesSlotNum")?);
-        written = slots.map(partitions).fold(written, u64::max);
+        written = slots.map(|(time, series)| partitions(time, series)).fold(written, u64::max);
         all.extend(parse_replicas(&rows, &members, invalid_column)?);
     }
     let members = members.into_iter().map(|(address, member)| (address.clone(), move_role(member)));
@@ -117,8 +117,8 @@ pub(super) fn parse_regions(
 
 /// Returns a lower bound on a region group's time partitions. `TimeSlotNum` counts a partition once per series slot
 /// with data in it (recorded with 2.0.7: both counts were 6 with one partition).
-fn partitions((pairs, series_slots): (u64, u64)) -> u64 {
-    pairs.div_ceil(series_slots.max(1))
+fn partitions(time_slots: u64, series_slots: u64) -> u64 {
+    time_slots.div_ceil(series_slots.max(1))
 }
 
 /// Returns the longest retention of any data in seconds, or `None` if it is infinite or unknown. The TTL rules that

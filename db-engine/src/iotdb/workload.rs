@@ -190,13 +190,8 @@ const DATA_NODE: NodeType = NodeType {
     liveness_port: DATA_NODE_PORT,
 };
 
-fn tcp(port: u16, period_seconds: u32, failures: u32) -> Probe {
-    Probe {
-        check: ProbeCheck::Tcp(port),
-        period_seconds,
-        timeout_seconds: 3,
-        failure_threshold: failures,
-    }
+fn tcp(port: u16, period_seconds: u32, failure_threshold: u32) -> Probe {
+    Probe { check: ProbeCheck::Tcp(port), period_seconds, timeout_seconds: 3, failure_threshold }
 }
 
 /// Returns the init container that copies the image's `conf` directory to a writable volume and sets the memory size there. No

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use super::replicas::ZoneReplicas;
 use crate::cluster::{ClusterSpec, DatabaseSpec};
-use crate::database_change::DatabaseChange;
+use crate::database_change::{DatabaseChange, DatabaseTarget};
 use crate::engine::{DatabaseKeys, ObservedDatabase, ResponseError, Topology, Unsupported};
 use crate::kaiwudb::dialect::KaiwudbDialect;
 use crate::kaiwudb::replicas::REPLICAS;
@@ -40,21 +41,21 @@ pub(super) const KEYS: DatabaseKeys = DatabaseKeys {
     check: |_| Ok(()),
 };
 
-/// Parses the user databases. `zones` has the replica count of each database with its own zone; the others use `default`.
+/// Parses the user databases. A database without its own zone has the default replica count.
 ///
 /// # Errors
 /// [`ResponseError`] if a name or a statement is missing.
 pub(super) fn read(
     rows: &Rows<'_>,
-    (zones, default): (&BTreeMap<String, u32>, u32),
+    zones: &ZoneReplicas,
 ) -> Result<BTreeMap<String, ObservedDatabase>, ResponseError> {
     let (names, statements) = (rows.strings("object_name")?, rows.strings("statement")?);
     let user_databases =
         names.into_iter().zip(statements).filter(|(name, _)| !BUILT_IN.contains(name));
     let seen = |(name, statement): (&str, &str)| {
-        let own = zones.get(name).copied();
+        let own = zones.databases.get(name).copied();
         let database = ObservedDatabase {
-            replicas: own.unwrap_or(default),
+            replicas: own.unwrap_or(zones.default),
             groups: 0,
             keep_days: retention_days(statement),
             is_ready: true,
@@ -109,7 +110,7 @@ pub(super) fn pending_changes(
             .filter(|observed| !observed.inherits_replicas)
             .map(|observed| observed.replicas);
         let current_replicas = current_replicas.unwrap_or(cluster.data_replication);
-        match alter_changes(name, wanted, (observed, current_replicas)) {
+        match alter_changes(name, wanted, observed, current_replicas) {
             Ok(alter_changes) => changes.extend(alter_changes),
             Err(unsupported) => refused.push(unsupported),
         }
@@ -124,22 +125,15 @@ fn create_change(name: &str, wanted: &DatabaseSpec, replicas: u32) -> DatabaseCh
     } else {
         format!("CREATE TS DATABASE \"{name}\"{}", retentions.unwrap_or_default())
     };
-    let title = format!("create database `{name}`");
-    let reason = "the stack declares it and it does not exist";
-    DatabaseChange::for_database(
-        name,
-        ("create", title),
-        reason,
-        Statement::change(text),
-        (replicas, wanted.retention_days),
-    )
+    DatabaseTarget::new(name, replicas, wanted.retention_days).create(Statement::change(text))
 }
 
 /// The changes that give an existing or planned database the declared replica count and retention.
 fn alter_changes(
     name: &str,
     wanted: &DatabaseSpec,
-    (observed, current_replicas): (Option<&ObservedDatabase>, u32),
+    observed: Option<&ObservedDatabase>,
+    current_replicas: u32,
 ) -> Result<Vec<DatabaseChange>, Unsupported> {
     if let Some(observed) =
         observed.filter(|observed| observed.is_relational != wanted.is_relational)
@@ -179,17 +173,8 @@ fn alter_changes(
         let text = format!(
             "ALTER DATABASE \"{name}\" CONFIGURE ZONE USING num_replicas = {target_replicas}"
         );
-        let title = format!("change database `{name}` to {target_replicas} replicas");
-        let reason = format!(
-            "the replica count is {current_replicas}, but the stack sets {target_replicas}"
-        );
-        changes.push(DatabaseChange::for_database(
-            name,
-            ("replicate", title),
-            &reason,
-            Statement::change(text),
-            (target_replicas, None),
-        ));
+        let target = DatabaseTarget::new(name, target_replicas, None);
+        changes.push(target.set_replicas(current_replicas, Statement::change(text)));
     }
     let kept = observed.map(|observed| observed.keep_days);
     if let Some(days) =
@@ -200,13 +185,8 @@ fn alter_changes(
             format!("set the retention of database `{name}` to {days} days (new tables only)");
         let reason =
             "the stack sets a different retention, which does not apply to existing tables";
-        changes.push(DatabaseChange::for_database(
-            name,
-            ("keep", title),
-            reason,
-            Statement::change(text),
-            (wanted.replicas, Some(days)),
-        ));
+        let target = DatabaseTarget::new(name, wanted.replicas, Some(days));
+        changes.push(target.change("keep", &title, reason, Statement::change(text)));
     }
     Ok(changes)
 }

@@ -133,7 +133,7 @@ pub fn read(dialect: &KaiwudbDialect, answers: &[Answer]) -> Result<Topology, Re
         zone_replicas: wanted.max,
         default_replicas: wanted.default,
         group_sizes: split::sizes(&status.zones, health.stored),
-        databases: databases::read(&status.databases, (&wanted.databases, wanted.default))?,
+        databases: databases::read(&status.databases, &wanted)?,
         settings,
         ..Topology::default()
     })

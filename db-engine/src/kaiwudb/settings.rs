@@ -66,7 +66,7 @@ pub fn pending_changes(
             if is_known { normalize(value, current) } else { Some(normalize_untyped(value)) };
         match expected {
             Some(normalized) if normalized.eq_ignore_ascii_case(current) => {}
-            Some(normalized) => changes.push(set_change(name, (value, current, sample), normalized)),
+            Some(normalized) => changes.push(set_change(name, value, current, sample, normalized)),
             None if looks_secret(name, value) => refused.push(Unsupported::new(
                 format!("the value of setting `{name}` has the wrong type"),
                 format!("use {}", describe_type(current)),
@@ -92,7 +92,7 @@ pub(super) fn disable_telemetry(
     (is_on && !wanted.contains_key(TELEMETRY)).then(|| DatabaseChange {
         reason: "tsinfra switches off reports to the vendor unless the stack enables them"
             .to_owned(),
-        ..set_change(TELEMETRY, ("false", "true", "true"), "false".to_owned())
+        ..set_change(TELEMETRY, "false", "true", "true", "false".to_owned())
     })
 }
 
@@ -112,7 +112,9 @@ fn describe_type(current: &str) -> &'static str {
 /// The change that sets a setting from `current` to `value`. The value is quoted unless `sample` is a number or a boolean.
 fn set_change(
     name: &str,
-    (value, current, sample): (&str, &str, &str),
+    value: &str,
+    current: &str,
+    sample: &str,
     normalized: String,
 ) -> DatabaseChange {
     let is_plain = sample.parse::<f64>().is_ok() || sample.parse::<bool>().is_ok();

@@ -36,11 +36,11 @@ pub fn workload(
     // The binary does not read this variable; its arguments refer to it.
     let host = ProcessKind::Node(dialect.variant).address_variable();
     let is_secured = !cluster.is_insecure;
-    let health = |path, (period_seconds, failures)| Probe {
+    let health = |path, period_seconds, failure_threshold| Probe {
         check: ProbeCheck::Http { uses_tls: is_secured, port: HTTP_PORT, path },
         period_seconds,
         timeout_seconds: 5,
-        failure_threshold: failures,
+        failure_threshold,
     };
     let ports = [Port { name: "client", number: PORT }, Port { name: "http", number: HTTP_PORT }];
     let brpc = program.brpc_port.map(|number| Port { name: "brpc", number });
@@ -51,13 +51,13 @@ pub fn workload(
             repository: program.repository,
             tag: format!("{}{}", program.tag_prefix, cluster.version),
         },
-        command: command((program, host), cluster, pool),
-        env: environment((program, host), cluster, pool),
+        command: command(program, host, cluster, pool),
+        env: environment(program, host, cluster, pool),
         ports: ports.into_iter().chain(brpc).collect(),
         // `/health` responds as soon as the process starts, even before bootstrap.
-        startup: health("/health", (5, 120)),
-        readiness: health("/health?ready=1", (5, 2)),
-        liveness: health("/health", (10, 6)),
+        startup: health("/health", 5, 120),
+        readiness: health("/health?ready=1", 5, 2),
+        liveness: health("/health", 10, 6),
         persistent_dirs: vec![PersistentDir {
             content: VolumeContent::Data,
             sub_path: "data",
@@ -76,7 +76,8 @@ pub fn workload(
 }
 
 fn environment(
-    (program, host): (&ServerBinary, &str),
+    program: &ServerBinary,
+    host: &str,
     cluster: &ClusterSpec,
     pool: &PoolSpec,
 ) -> Vec<(String, EnvValue)> {
@@ -96,7 +97,8 @@ fn environment(
 }
 
 fn command(
-    (program, host): (&ServerBinary, &str),
+    program: &ServerBinary,
+    host: &str,
     cluster: &ClusterSpec,
     pool: &PoolSpec,
 ) -> Vec<String> {

@@ -99,7 +99,7 @@ pub fn pending_changes(
         let is_fixed = FIXED.iter().any(|(fixed, _)| fixed == name);
         let displayed = display_value(value, current);
         (!is_fixed && !displayed.eq_ignore_ascii_case(current))
-            .then(|| alter(name, (value, displayed), current, &topology.edition))
+            .then(|| alter(name, value, displayed, current, &topology.edition))
     };
     cluster.settings.iter().filter_map(pending_change).collect()
 }
@@ -133,7 +133,8 @@ pub(super) fn literal(value: &str) -> Option<String> {
 
 fn alter(
     name: &str,
-    (value, displayed): (&str, String),
+    value: &str,
+    displayed: String,
     current: &str,
     edition: &str,
 ) -> Result<DatabaseChange, Unsupported> {

@@ -23,7 +23,8 @@ const INT_MAX: i64 = i32::MAX as i64;
 const fn alterable(
     name: &'static str,
     kind: OptionKind,
-    (default, example): (&'static str, &'static str),
+    default: &'static str,
+    example: &'static str,
     description: &'static str,
 ) -> DatabaseOption {
     DatabaseOption { name, kind, is_alterable: true, example, default, description }
@@ -32,51 +33,52 @@ const fn alterable(
 const fn fixed(
     name: &'static str,
     kind: OptionKind,
-    values: (&'static str, &'static str),
+    default: &'static str,
+    example: &'static str,
     description: &'static str,
 ) -> DatabaseOption {
-    DatabaseOption { is_alterable: false, ..alterable(name, kind, values, description) }
+    DatabaseOption { is_alterable: false, ..alterable(name, kind, default, example, description) }
 }
 
 #[rustfmt::skip]
 pub const OPTIONS: [DatabaseOption; 18] = [
-    fixed("precision", Keyword(|| vec!["ms", "us", "ns"]), ("`ms`", "\"us\""),
+    fixed("precision", Keyword(|| vec!["ms", "us", "ns"]), "`ms`", "\"us\"",
         "The unit of the database's timestamps. The value cannot change after the database is created."),
-    fixed("duration", Period(HOUR_MS, 3650 * DAY_MS), ("`10d`", "\"1d\""),
+    fixed("duration", Period(HOUR_MS, 3650 * DAY_MS), "`10d`", "\"1d\"",
         "The time span of one data file, at most a third of `keep`. The value cannot change after the database is created."),
-    alterable("cachemodel", Keyword(|| vec!["none", "last_row", "last_value", "both"]), ("`none`", "\"both\""),
+    alterable("cachemodel", Keyword(|| vec!["none", "last_row", "last_value", "both"]), "`none`", "\"both\"",
         "Selects which of each table's latest values are cached in memory."),
-    alterable("cachesize", Integer(1, 65_536), ("`1`", "64"),
+    alterable("cachesize", Integer(1, 65_536), "`1`", "64",
         "The size of each vnode's cache of latest values, in MB."),
-    alterable("buffer", Integer(3, 16_384), ("`256`", "64"),
+    alterable("buffer", Integer(3, 16_384), "`256`", "64",
         "The size of each vnode's write buffer, in MB."),
-    alterable("pages", Integer(64, INT_MAX - 1), ("`256`", "1024"),
+    alterable("pages", Integer(64, INT_MAX - 1), "`256`", "1024",
         "The number of pages in each vnode's metadata cache."),
-    fixed("pagesize", Integer(1, 16_384), ("`4`", "16"),
+    fixed("pagesize", Integer(1, 16_384), "`4`", "16",
         "The page size of the metadata store, in KB. The value cannot change after the database is created."),
-    fixed("tsdb_pagesize", Integer(1, 16_384), ("`4`", "16"),
+    fixed("tsdb_pagesize", Integer(1, 16_384), "`4`", "16",
         "The page size of the time-series store, in KB. The value cannot change after the database is created."),
-    fixed("comp", Integer(0, 2), ("`2`", "1"),
+    fixed("comp", Integer(0, 2), "`2`", "1",
         "The number of compression stages for data files. The value cannot change after the database is created."),
-    alterable("minrows", Integer(10, 1_000_000), ("`100`", "200"),
+    alterable("minrows", Integer(10, 1_000_000), "`100`", "200",
         "The minimum number of rows in a file block, at most `maxrows`."),
-    fixed("maxrows", Integer(200, 10_000_000), ("`4096`", "8192"),
+    fixed("maxrows", Integer(200, 10_000_000), "`4096`", "8192",
         "The maximum number of rows in a file block. The value cannot change after the database is created."),
-    alterable("stt_trigger", Integer(1, 16), ("`2`", "8"),
+    alterable("stt_trigger", Integer(1, 16), "`2`", "8",
         "The number of flushed files that triggers a merge."),
-    fixed("single_stable", Bool, ("`false`", "true"),
+    fixed("single_stable", Bool, "`false`", "true",
         "If `true`, the database can hold only one supertable. The value cannot change after the database is created."),
-    fixed("table_prefix", Integer(-191, 191), ("`0`", "2"),
+    fixed("table_prefix", Integer(-191, 191), "`0`", "2",
         "The length of the table name prefix that is ignored (if positive) or used alone (if negative) to choose a \
          table's vgroup. The value cannot change after the database is created."),
-    fixed("table_suffix", Integer(-191, 191), ("`0`", "2"),
+    fixed("table_suffix", Integer(-191, 191), "`0`", "2",
         "The length of the table name suffix that is ignored (if positive) or used alone (if negative) to choose a \
          table's vgroup. The value cannot change after the database is created."),
-    alterable("wal_retention_period", Integer(-1, INT_MAX), ("`3600`", "86400"),
+    alterable("wal_retention_period", Integer(-1, INT_MAX), "`3600`", "86400",
         "How long WAL files are retained for subscriptions, in seconds. Only a new database accepts `-1` (no limit)."),
-    alterable("wal_retention_size", Integer(-1, INT_MAX), ("`0`", "1048576"),
+    alterable("wal_retention_size", Integer(-1, INT_MAX), "`0`", "1048576",
         "The total size of the WAL files that are retained for subscriptions, in KB. Only a new database accepts `-1`."),
-    alterable("keep_time_offset", Integer(0, 23), ("`0`", "2"),
+    alterable("keep_time_offset", Integer(0, 23), "`0`", "2",
         "The delay before expired data files are deleted, in hours. The option requires TDengine 3.2 or later."),
 ];
 
@@ -221,7 +223,7 @@ pub(super) fn pending_changes(
     let differing =
         declared(wanted).filter(|(option, value)| options.get(option.name) != Some(*value));
     let mut changes: Vec<_> = differing
-        .map(|(option, value)| alter(name, option, (options.get(option.name), value)))
+        .map(|(option, value)| alter(name, option, options.get(option.name), value))
         .collect();
     // The stack was validated against the defaults, but an existing database can have other values.
     let keep = topology.databases.get(name).and_then(|database| database.keep_days);
@@ -240,7 +242,8 @@ pub(super) fn pending_changes(
 fn alter(
     database: &str,
     option: &DatabaseOption,
-    (current, value): (Option<&String>, &str),
+    current: Option<&String>,
+    value: &str,
 ) -> Result<DatabaseChange, Unsupported> {
     let name = option.name;
     let Some(current) = current else {

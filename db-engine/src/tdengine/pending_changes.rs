@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 
 use crate::cluster::{ClusterSpec, DatabaseSpec, Durability, ScaleOut};
-use crate::database_change::{DatabaseChange, DatabaseCondition};
+use crate::database_change::{DatabaseChange, DatabaseCondition, DatabaseTarget};
 use crate::engine::{ObservedDatabase, Topology, TopologyMember, Unsupported, host};
 use crate::statement::Statement;
 use crate::tdengine::moves::check_scale_out;
@@ -23,45 +23,37 @@ pub fn pending_changes(
     voter_candidates: &[String],
     topology: &Topology,
 ) -> Result<Vec<DatabaseChange>, Vec<Unsupported>> {
-    let (mut changes, mut errors) =
-        (mnode_changes(cluster, voter_candidates, topology), Vec::new());
+    let mut changes = mnode_changes(cluster, voter_candidates, topology);
     let is_pending = |address: &&String| !topology.compute_members.contains(*address);
     changes.extend(
         cluster.compute_members.iter().filter(is_pending).map(|address| create_qnode(address)),
     );
-    for setting in globals::pending_changes(cluster, topology) {
-        match setting {
-            Ok(change) => changes.push(change),
-            Err(unsupported) => errors.push(unsupported),
-        }
-    }
+    let mut results = globals::pending_changes(cluster, topology);
     let can_split = check_scale_out(ScaleOut::Split, Some(topology)).is_ok();
     let mut capacity = free_capacity(topology);
     for (name, wanted) in &cluster.databases {
-        match topology.databases.get(name) {
-            None => match reserve_database(name, wanted, &mut capacity)
-                .and_then(|()| create_database(name, wanted, cluster.durability))
-            {
-                Ok(change) => changes.push(change),
-                Err(unsupported) => errors.push(unsupported),
-            },
-            Some(observed) => {
-                for option in options::pending_changes(name, wanted, topology) {
-                    match option {
-                        Ok(change) => changes.push(change),
-                        Err(unsupported) => errors.push(unsupported),
-                    }
-                }
-                match alter_database(name, wanted, observed, can_split).and_then(|changes| {
-                    reserve_replicas(name, wanted, observed, &mut capacity).map(|()| changes)
-                }) {
-                    Ok(altered) => {
-                        changes.extend(durability::pending_change(cluster, topology, name));
-                        changes.extend(altered);
-                    }
-                    Err(unsupported) => errors.push(unsupported),
-                }
+        let Some(observed) = topology.databases.get(name) else {
+            let reserved = reserve_database(name, wanted, &mut capacity);
+            results.push(reserved.and_then(|()| create_database(name, wanted, cluster.durability)));
+            continue;
+        };
+        results.extend(options::pending_changes(name, wanted, topology));
+        let altered = alter_database(name, wanted, observed, can_split).and_then(|changes| {
+            reserve_replicas(name, wanted, observed, &mut capacity).map(|()| changes)
+        });
+        match altered {
+            Ok(altered) => {
+                let durability = durability::pending_change(cluster, topology, name);
+                results.extend(durability.into_iter().chain(altered).map(Ok));
             }
+            Err(unsupported) => results.push(Err(unsupported)),
+        }
+    }
+    let mut errors = Vec::new();
+    for result in results {
+        match result {
+            Ok(change) => changes.push(change),
+            Err(unsupported) => errors.push(unsupported),
         }
     }
     if errors.is_empty() { Ok(changes) } else { Err(errors) }
@@ -170,17 +162,24 @@ fn free_capacity(topology: &Topology) -> Option<Vec<u64>> {
     topology.members.values().map(capacity).collect()
 }
 
+/// The number of vnodes that a change needs, and the number that fit.
+struct VnodeShortage {
+    needed: u64,
+    available: u64,
+}
+
 /// Deducts `replicas` new vnodes per vgroup from the dnodes' free capacity, each on a different dnode. The check anticipates
 /// TDengine's error 954 for insufficient capacity.
-///
-/// # Errors
-/// The number of vnodes that are needed, and the number that fit.
-fn reserve(capacity: &mut Option<Vec<u64>>, groups: u32, replicas: u32) -> Result<(), (u64, u64)> {
+fn reserve(
+    capacity: &mut Option<Vec<u64>>,
+    groups: u32,
+    replicas: u32,
+) -> Result<(), VnodeShortage> {
     let Some(capacity) = capacity else { return Ok(()) };
     let needed = u64::from(groups) * u64::from(replicas);
-    let usable: u64 = capacity.iter().map(|free| u64::from(groups).min(*free)).sum();
-    if usable < needed {
-        return Err((needed, usable));
+    let available: u64 = capacity.iter().map(|free| u64::from(groups).min(*free)).sum();
+    if available < needed {
+        return Err(VnodeShortage { needed, available });
     }
     for _ in 0..groups {
         capacity.sort_unstable_by(|one, other| other.cmp(one));
@@ -194,7 +193,7 @@ fn reserve_database(
     wanted: &DatabaseSpec,
     capacity: &mut Option<Vec<u64>>,
 ) -> Result<(), Unsupported> {
-    reserve(capacity, wanted.groups.unwrap_or(DEFAULT_VGROUPS), wanted.replicas).map_err(|(needed, available)| {
+    reserve(capacity, wanted.groups.unwrap_or(DEFAULT_VGROUPS), wanted.replicas).map_err(|VnodeShortage { needed, available }| {
         Unsupported::new(
             format!(
                 "database `{name}` needs {needed} vnodes, but the dnodes have capacity for only {available} more"
@@ -210,7 +209,7 @@ fn reserve_replicas(
     observed: &ObservedDatabase,
     capacity: &mut Option<Vec<u64>>,
 ) -> Result<(), Unsupported> {
-    reserve(capacity, observed.groups, wanted.replicas.saturating_sub(observed.replicas)).map_err(|(needed, available)| {
+    reserve(capacity, observed.groups, wanted.replicas.saturating_sub(observed.replicas)).map_err(|VnodeShortage { needed, available }| {
         Unsupported::new(
             format!(
                 "`replica = {}` for database `{name}` needs {needed} more vnodes, but the dnodes have capacity for \
@@ -235,15 +234,8 @@ fn create_database(
         "CREATE DATABASE `{name}`{groups} REPLICA {}{keep}{options} {wal}",
         wanted.replicas
     );
-    let title = format!("create database `{name}`");
-    let reason = "the stack declares it and it does not exist";
-    Ok(DatabaseChange::for_database(
-        name,
-        ("create", title),
-        reason,
-        Statement::long_running(text),
-        (wanted.replicas, wanted.retention_days),
-    ))
+    let target = DatabaseTarget::new(name, wanted.replicas, wanted.retention_days);
+    Ok(target.create(Statement::long_running(text)))
 }
 
 /// Returns one `ALTER DATABASE` change for each option that differs from the stack.
@@ -269,20 +261,9 @@ fn alter_database(
     }
     let mut changes = Vec::new();
     if wanted.replicas != observed.replicas {
-        let (current, target) = (observed.replicas, wanted.replicas);
-        let reason = format!("the replica count is {current}, but the stack sets {target}");
-        let text = format!("ALTER DATABASE `{name}` REPLICA {target}");
-        let title = match target {
-            1 => format!("change database `{name}` to 1 replica"),
-            more => format!("change database `{name}` to {more} replicas"),
-        };
-        changes.push(DatabaseChange::for_database(
-            name,
-            ("replicate", title),
-            &reason,
-            Statement::long_running(text),
-            (target, None),
-        ));
+        let text = format!("ALTER DATABASE `{name}` REPLICA {}", wanted.replicas);
+        let target = DatabaseTarget::new(name, wanted.replicas, None);
+        changes.push(target.set_replicas(observed.replicas, Statement::long_running(text)));
     }
     if let Some(days) = wanted.retention_days.filter(|days| Some(*days) != observed.keep_days) {
         let reason = "the stack sets a different retention";
@@ -295,13 +276,8 @@ fn alter_database(
                 "delete all data older than {days} days from database `{name}`, now and in the future"
             ),
         };
-        changes.push(DatabaseChange::for_database(
-            name,
-            ("keep", title),
-            reason,
-            Statement::long_running(text),
-            (wanted.replicas, Some(days)),
-        ));
+        let target = DatabaseTarget::new(name, wanted.replicas, Some(days));
+        changes.push(target.change("keep", &title, reason, Statement::long_running(text)));
     }
     Ok(changes)
 }

@@ -479,7 +479,7 @@ impl TdengineSim {
         }
         let Some(identity) = host.identity() else { return };
         if listed == Some(identity.dnode) {
-            cluster.start_dnode(identity.dnode, (identity.generation, host.support_vnodes), now_ms);
+            cluster.start_dnode(identity.dnode, identity.generation, host.support_vnodes, now_ms);
         } else if let Some(row) = listed.and_then(|id| cluster.dnodes.get_mut(&id)) {
             row.has_id_mismatch = true;
         }

@@ -60,8 +60,8 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
             timeout_seconds: 2,
             failure_threshold: 1800,
         },
-        readiness: exec_probe(lifecycle::readiness_command(), (10, 3)),
-        liveness: exec_probe(["taos-check", "startup"].map(str::to_owned).into(), (20, 6)),
+        readiness: exec_probe(lifecycle::readiness_command(), 10, 3),
+        liveness: exec_probe(["taos-check", "startup"].map(str::to_owned).into(), 20, 6),
         persistent_dirs: vec![PersistentDir {
             content: VolumeContent::Data,
             sub_path: "data",
@@ -84,12 +84,12 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
 }
 
 /// Returns an exec probe. Each run starts a client process, so it needs a longer timeout than a TCP probe.
-fn exec_probe(command: Vec<String>, (period_seconds, failures): (u32, u32)) -> Probe {
+fn exec_probe(command: Vec<String>, period_seconds: u32, failure_threshold: u32) -> Probe {
     Probe {
         check: ProbeCheck::Exec(command),
         period_seconds,
         timeout_seconds: 10,
-        failure_threshold: failures,
+        failure_threshold,
     }
 }
 

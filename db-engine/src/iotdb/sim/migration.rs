@@ -49,7 +49,7 @@ impl IotdbSim {
             return refused(900, "get region group id fail".to_owned());
         };
         let region = &self.regions.0[index];
-        if let Some(reason) = self.migration_refusal(region, id, (from, to), now_ms) {
+        if let Some(reason) = self.migration_refusal(region, id, from, to, now_ms) {
             let message = format!("Submit RegionMigrateProcedure failed, because {reason}");
             return refused(900, message);
         }
@@ -62,7 +62,8 @@ impl IotdbSim {
         &self,
         region: &Region,
         id: i64,
-        (from, to): (i64, i64),
+        from: i64,
+        to: i64,
         now_ms: u64,
     ) -> Option<String> {
         let data_node =

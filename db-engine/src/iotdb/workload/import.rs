@@ -85,7 +85,7 @@ impl Import for Iotdb {
                 return Some(Err(Unsupported::new(reason, COPY_THE_DATA)));
             }
         };
-        let mut config = ForeignConfig::new(role, self.directories());
+        let mut config = ForeignConfig::new(role, self);
         config.understood.extend(files.chain(variables).map(|(name, _)| name.clone()));
         config.understood.extend(JVM_VARIABLES.map(str::to_owned));
         Some(read_settings(settings, &mut config).map(|()| config))

@@ -9,9 +9,11 @@ use crate::backup::{Definition, DefinitionPart, RestoreStage};
 
 /// Starts a definition with the tokens before `at`, and puts the object's full name in place of the token at `at`.
 fn begin(
-    (key, stage): (String, RestoreStage),
+    key: String,
+    stage: RestoreStage,
     object: &Object,
-    (tokens, at): (&[Token<'_>], usize),
+    tokens: &[Token<'_>],
+    at: usize,
 ) -> Option<Definition> {
     let start = format!("{} ", join(tokens.get(..at)?).trim_start());
     let definition = Definition::new(key, stage, start);
@@ -38,8 +40,8 @@ pub(super) fn table(
     let mut statements = tokens.split(|token| token.text == ";");
     let create = without_options(statements.next()?);
     let at = find(create, "TABLE")? + 1;
-    let key = (format!("table {}", table.path()), RestoreStage::BeforeRows);
-    let mut definition = begin(key, table, (create, at))?;
+    let key = format!("table {}", table.path());
+    let mut definition = begin(key, RestoreStage::BeforeRows, table, create, at)?;
     for (before, token) in
         create.windows(3).skip(at - 1).map(|window| ([window[0].text, window[1].text], window[2]))
     {
@@ -59,8 +61,8 @@ pub(super) fn table(
     }
     let comments = statements.map(|statement| {
         let subject = join(statement.get(4..find(statement, "IS")?)?);
-        let key = (format!("comment on {}{subject}", table.path()), RestoreStage::AfterRows);
-        let definition = begin(key, table, (statement, 3))?;
+        let key = format!("comment on {}{subject}", table.path());
+        let definition = begin(key, RestoreStage::AfterRows, table, statement, 3)?;
         (statement[0].text == "COMMENT").then(|| append(definition, &join(&statement[4..])))
     });
     [Some(definition)].into_iter().chain(comments).collect()
@@ -123,8 +125,8 @@ fn repair_defaults(table: &Object) -> String {
 /// The restored sequence starts after its last value.
 pub(super) fn sequence(sequence: &Object) -> Option<Definition> {
     let tokens = tokens(&sequence.create)?;
-    let key = (format!("sequence {}", sequence.path()), RestoreStage::BeforeRows);
-    let definition = begin(key, sequence, (&tokens, 2))?;
+    let key = format!("sequence {}", sequence.path());
+    let definition = begin(key, RestoreStage::BeforeRows, sequence, &tokens, 2)?;
     let options = join(&tokens[3..]);
     let mut numbers = options.split(' ').filter_map(|word| word.parse::<i64>().ok());
     let (min, max, step, start) =
@@ -141,8 +143,8 @@ pub(super) fn sequence(sequence: &Object) -> Option<Definition> {
 pub(super) fn view(database: &Database, view: &Object) -> Option<Definition> {
     let tokens = tokens(&view.create).filter(|tokens| find(tokens, ";").is_none())?;
     let start = find(&tokens, "VIEW")? + 1;
-    let key = (format!("view {}", view.path()), RestoreStage::Last);
-    let mut definition = begin(key, view, (&tokens, start))?;
+    let key = format!("view {}", view.path());
+    let mut definition = begin(key, RestoreStage::Last, view, &tokens, start)?;
     for (at, token) in tokens.iter().enumerate().skip(start + 1) {
         let is_database = matches!(&tokens[at - 1..], [before, name, dot, schema, second_dot, ..]
             if before.text != "." && dot.text == "." && second_dot.text == "."
@@ -167,8 +169,11 @@ pub(super) fn foreign_key(database: &Database, table: &Object, text: &str) -> Op
     let [id, _] = table.dependencies.iter().find(|[_, key]| *key == name)?;
     let referenced = database.objects.iter().find(|object| object.id == *id)?;
     let columns = references + find(&tokens[references..], "(")?;
-    let key = (format!("foreign key {}.{}", table.path(), quote(&name)), RestoreStage::AfterRows);
-    let start = append(begin(key, table, (&tokens, 2))?, &join(tokens.get(3..=references)?));
+    let key = format!("foreign key {}.{}", table.path(), quote(&name));
+    let start = append(
+        begin(key, RestoreStage::AfterRows, table, &tokens, 2)?,
+        &join(tokens.get(3..=references)?),
+    );
     let end = format!(".{} {} NOT VALID", referenced.path(), join(&tokens[columns..]));
     Some(append(start, " ").then(DefinitionPart::Database, end))
 }

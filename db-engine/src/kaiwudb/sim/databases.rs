@@ -108,7 +108,7 @@ impl KaiwudbSim {
         let with_zone =
             self.databases.iter().filter_map(|(name, database)| Some((name, database.replicas?)));
         let row = |(name, replicas): (&String, u32)| {
-            self.zone(&format!("DATABASE {name}"), (u64::from(replicas), "[]"))
+            self.zone(&format!("DATABASE {name}"), u64::from(replicas), "[]")
         };
         with_zone.map(row).collect()
     }

@@ -2,21 +2,11 @@
 
 use super::statements::trimmed_text;
 use super::{JOIN_MS, KaiwudbSim};
-use crate::cluster::KaiwudbVariant;
 use crate::engine::Topology;
 use crate::kaiwudb::compute::LOCALITY;
 use crate::placement::replica_map::{Load, LoadError};
 use crate::process::{DatabaseProcess, Simulation};
 use crate::statement::{Answer, Statement};
-
-impl KaiwudbSim {
-    pub(crate) fn from_first_process(
-        first: &DatabaseProcess,
-        (variant, id): (KaiwudbVariant, &str),
-    ) -> Self {
-        Self::new(variant, id, &first.version())
-    }
-}
 
 impl Simulation for KaiwudbSim {
     fn adopt_topology(&mut self, observed: &Topology, now_ms: u64) {

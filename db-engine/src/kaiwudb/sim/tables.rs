@@ -109,14 +109,14 @@ pub(super) fn zones(sim: &KaiwudbSim) -> Vec<Vec<Value>> {
         let replicas = if is_user_zone { sim.replicas } else { sim.system_replicas };
         let constraints =
             if sim.closed_zones.contains(target) { EXCLUDE_COMPUTE } else { UNCONSTRAINED };
-        sim.zone(target, (replicas, constraints))
+        sim.zone(target, replicas, constraints)
     };
     existing.map(zone).chain(sim.database_zones()).collect()
 }
 
 impl KaiwudbSim {
     /// Formats a zone configuration as a result row: a target with YAML, or an `ALTER` statement, depending on the dialect.
-    pub(super) fn zone(&self, target: &str, (replicas, constraints): (u64, &str)) -> Vec<Value> {
+    pub(super) fn zone(&self, target: &str, replicas: u64, constraints: &str) -> Vec<Value> {
         let direct = self.dialect().direct.as_ref();
         if let Some([_, _]) = direct.map(|direct| direct.tables.zones.columns) {
             let config = format!(

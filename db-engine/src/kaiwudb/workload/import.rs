@@ -43,7 +43,7 @@ impl Import for Kaiwudb {
             // The image's entrypoint is the program.
             None => container.image.contains(repository),
         };
-        let mut config = ForeignConfig::new(Role::Mixed, self.directories());
+        let mut config = ForeignConfig::new(Role::Mixed, self);
         config
             .understood
             .insert(ProcessKind::Node(self.dialect.variant).address_variable().to_owned());

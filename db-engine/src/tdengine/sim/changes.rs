@@ -347,7 +347,7 @@ impl TdengineCluster {
         if vgroups == 0 || replicas == 2 {
             return Err(TdengineError::InvalidOptions);
         }
-        let placement = self.place_vgroups((vgroups, replicas), now_ms)?;
+        let placement = self.place_vgroups(vgroups, replicas, now_ms)?;
         let mut draft = TransactionDraft::for_database("create-db", name);
         self.check_conflicts(&draft)?;
         let script = if replicas == 1 { timelines::CREATE_SINGLE } else { timelines::CREATE_THREE };
@@ -378,7 +378,8 @@ impl TdengineCluster {
     /// Chooses the dnodes for each of `vgroups` new vgroups, in ascending order of ID.
     pub(super) fn place_vgroups(
         &self,
-        (vgroups, replicas): (u32, u32),
+        vgroups: u32,
+        replicas: u32,
         now_ms: u64,
     ) -> Result<Vec<Vec<i64>>, TdengineError> {
         let mut allocator = VnodeAllocator::new(self, 0, now_ms);

@@ -156,7 +156,8 @@ impl TdengineCluster {
     pub(super) fn start_dnode(
         &mut self,
         id: i64,
-        (generation, support_vnodes): (u32, u32),
+        generation: u32,
+        support_vnodes: u32,
         now_ms: u64,
     ) {
         let Some(dnode) = self.dnodes.get_mut(&id) else { return };

@@ -45,7 +45,7 @@ impl TdengineSim {
             return Err(LoadError::HasData);
         }
         let placed = |replicas| {
-            let placed = cluster.place_vgroups((load.groups, replicas), LATER_MS).ok()?;
+            let placed = cluster.place_vgroups(load.groups, replicas, LATER_MS).ok()?;
             Some((replicas, placed))
         };
         let found = replicas.iter().copied().find_map(placed).filter(|_| load.databases > 0);

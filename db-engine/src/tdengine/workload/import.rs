@@ -28,7 +28,7 @@ impl Import for Tdengine {
         if is_other || !container.has_engine_image && !container.env.contains_key("TAOS_FQDN") {
             return None;
         }
-        let mut config = ForeignConfig::new(Role::Mixed, self.directories());
+        let mut config = ForeignConfig::new(Role::Mixed, self);
         config.understood.extend(ADDRESS_PARTS.map(str::to_owned));
         let mut entries: Vec<(&str, &str)> = Vec::new();
         for (path, text) in container.files.iter().filter(|(path, _)| path.ends_with("/taos.cfg")) {
