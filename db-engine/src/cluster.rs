@@ -366,6 +366,13 @@ pub struct PoolSpec {
     pub separate_volumes: BTreeSet<VolumeContent>,
 }
 
+impl PoolSpec {
+    /// The value of a setting for this pool's members: the pool's own, or else the cluster's.
+    pub(crate) fn setting<'a>(&'a self, cluster: &'a ClusterSpec, name: &str) -> Option<&'a str> {
+        self.settings.get(name).or_else(|| cluster.settings.get(name)).map(String::as_str)
+    }
+}
+
 /// A version's numeric components, for comparison: `2.0.5` and `2.0.5-beta` are both `[2, 0, 5]`.
 pub fn version_numbers(version: &str) -> Vec<u64> {
     let plain = version.split('-').next().unwrap_or(version);

@@ -198,6 +198,16 @@ pub struct QuerySpec {
     pub columns: &'static [&'static str],
 }
 
+impl QuerySpec {
+    /// Builds the query's result from its rows.
+    pub(crate) fn table(self, rows: Vec<Vec<Value>>) -> ResultTable {
+        ResultTable {
+            columns: self.columns.iter().map(|&column| column.to_owned()).collect(),
+            rows,
+        }
+    }
+}
+
 impl Answer {
     /// The code of the response that stands for a query that timed out. No database uses it.
     pub const TIMED_OUT: i64 = i64::MIN;

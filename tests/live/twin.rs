@@ -26,6 +26,7 @@ use base64::engine::general_purpose::STANDARD;
 use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
 use db_engine::engine::host;
+use db_engine::iotdb::replication::METRICS_PORT;
 use db_engine::kaiwudb::workload;
 use db_engine::placement::replica_map::Load;
 use db_engine::simulated::Simulated;
@@ -38,8 +39,7 @@ use watch::{Resource, Watched};
 
 pub(crate) const PORTS: [(EngineKind, u16); 4] = [
     (EngineKind::Iotdb, 18080),
-    // The metrics of a DataNode.
-    (EngineKind::Iotdb, 9092),
+    (EngineKind::Iotdb, METRICS_PORT),
     (EngineKind::Tdengine, 6041),
     (EngineKind::Kaiwudb(KaiwudbVariant::Kwdb), workload::PORT),
 ];

@@ -104,3 +104,9 @@ impl StableFingerprint {
         (compared, self.changed.values().copied().fold(0, u64::saturating_add))
     }
 }
+
+/// Hashes bytes with FNV-1a, which unlike the standard library's hasher is the same in every build.
+pub(crate) fn fnv1a(bytes: impl Iterator<Item = u8>) -> u64 {
+    let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    bytes.fold(0xcbf2_9ce4_8422_2325, mix)
+}

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use super::backup::sql::is_below;
 use crate::engine::{MemberState, ResponseError, Topology, TopologyMember};
 use crate::iotdb::queries::{ALL_TTL, REGIONS, VARIABLES, state};
 use crate::iotdb::releases;
@@ -126,9 +127,6 @@ fn partitions(time_slots: u64, series_slots: u64) -> u64 {
 fn retention(rows: &Rows<'_>, replica_map: &ReplicaMap) -> Option<u64> {
     let (paths, ttls) = (rows.strings("Device").ok()?, rows.strings("TTL(ms)").ok()?);
     let rules = || paths.iter().map(|path| path.trim_end_matches(".**")).zip(&ttls);
-    let is_below = |path: &str, parent: &str| {
-        path.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-    };
     let mut longest = BTreeSet::new();
     for database in &replica_map.databases {
         let above = rules().filter(|(path, _)| is_below(database, path));

@@ -22,7 +22,7 @@ pub const IN_PROGRESS: i64 = 75;
 /// The directory from which `LOAD` reads. IoTDB 2.0.12 rejects every path below `/iotdb/data` (pull request 18271 of
 /// apache/iotdb). Every DataNode already has a writable `/iotdb/ext`, so none has to restart. It is a different mount of the
 /// data volume, so moving files there copies them. One region at a time is therefore moved.
-pub(super) const LOAD_DIR: &str = "/iotdb/ext/tsinfra";
+const LOAD_DIR: &str = "/iotdb/ext/tsinfra";
 
 /// Returns the changes that repair the region groups of the members at the `damaged` addresses.
 pub(super) fn changes(topology: &Topology, damaged: &[&str]) -> Vec<DatabaseChange> {
@@ -93,12 +93,22 @@ fn load(address: &str, region: i64, database: &str) -> [DatabaseChange; 3] {
 
 /// Returns the statement that loads and deletes the files in a subdirectory of [`LOAD_DIR`].
 pub(super) fn load_statement(directory: &str, database: &str) -> Statement {
-    let load = format!("LOAD '{LOAD_DIR}/{directory}'");
     if is_tree_model(database) {
-        return Statement::long_running(format!("{load} onSuccess=delete"));
+        Statement::long_running(format!("LOAD '{LOAD_DIR}/{directory}' onSuccess=delete"))
+    } else {
+        load_tables_statement(directory, database, "")
     }
+}
+
+/// Returns the table-model form of [`load_statement`]. Each of `more_options` follows a comma.
+pub(super) fn load_tables_statement(
+    directory: &str,
+    database: &str,
+    more_options: &str,
+) -> Statement {
     let options = format!("'database-name'={}, 'on-success'='delete'", sql::literal(database));
-    Statement::long_running(format!("{load} WITH ({options})")).with_table_dialect()
+    let text = format!("LOAD '{LOAD_DIR}/{directory}' WITH ({options}{more_options})");
+    Statement::long_running(text).with_table_dialect()
 }
 
 fn script_change(name: &str, title: String, address: &str, arguments: &str) -> DatabaseChange {

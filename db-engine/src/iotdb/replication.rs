@@ -28,7 +28,12 @@ pub const METRICS_PORT: u16 = 9092;
 pub const WAL_FILE_SIZE: &str = "wal_file_size_threshold_in_byte";
 
 const WAL_FILE_SIZE_DEFAULT: &str = "31457280";
-const PROTOCOL: &str = "data_region_consensus_protocol_class";
+/// The setting that selects the consensus protocol of data regions.
+pub(super) const PROTOCOL: &str = "data_region_consensus_protocol_class";
+
+pub(super) fn is_ratis(protocol: &str) -> bool {
+    protocol.ends_with("RatisConsensus")
+}
 
 /// Returns the replication settings that a DataNode gets unless the stack overrides them.
 pub(super) fn defaults(durability: Option<Durability>) -> Vec<(&'static str, String)> {
@@ -51,7 +56,7 @@ impl Replication for Iotdb {
 
     fn lag_source(&self, setting: Setting<'_>) -> LagSource {
         let protocol = setting(PROTOCOL).unwrap_or("IoTConsensus");
-        if protocol.ends_with("RatisConsensus") || protocol.ends_with("SimpleConsensus") {
+        if is_ratis(protocol) || protocol.ends_with("SimpleConsensus") {
             return LagSource::Synchronous;
         }
         let reporters = setting(REPORTERS).unwrap_or_default();
@@ -157,11 +162,7 @@ impl Replication for Iotdb {
     }
 
     fn warnings(&self, cluster: &ClusterSpec) -> Vec<String> {
-        if !cluster
-            .settings
-            .get(PROTOCOL)
-            .is_some_and(|protocol| protocol.ends_with("RatisConsensus"))
-        {
+        if !cluster.settings.get(PROTOCOL).is_some_and(|protocol| is_ratis(protocol)) {
             return Vec::new();
         }
         let mut warnings = vec![

@@ -12,13 +12,12 @@
 
 use std::collections::BTreeMap;
 
+use super::replication::{PROTOCOL, is_ratis};
 use crate::cluster::{Role, VolumeContent};
 use crate::engine::Unsupported;
 
 /// The mount path of a DataNode's WAL volume. It is outside `/iotdb/data` to keep the two mounts distinct.
 pub const WAL_DIR: &str = "/iotdb/wal";
-
-const PROTOCOL: &str = "data_region_consensus_protocol_class";
 
 /// Checks that members with `role` and `settings` can store `content` on a separate volume.
 ///
@@ -43,11 +42,7 @@ pub fn check(
             "`wal` conflicts with the `dn_wal_dirs` setting",
             "remove `dn_wal_dirs` from `settings`. tsinfra sets `dn_wal_dirs` to the mount path of the `wal` volume",
         )),
-        VolumeContent::Wal
-            if settings
-                .get(PROTOCOL)
-                .is_some_and(|protocol| protocol.ends_with("RatisConsensus")) =>
-        {
+        VolumeContent::Wal if settings.get(PROTOCOL).is_some_and(|protocol| is_ratis(protocol)) => {
             Err(Unsupported::new(
                 "with RatisConsensus, a DataNode writes only the Ratis log, which is stored on its data volume",
                 format!("remove either `wal` or `{PROTOCOL}`"),

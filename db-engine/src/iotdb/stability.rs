@@ -35,17 +35,33 @@ pub fn read(responses: &[Answer], mut topology: Topology) -> Result<Topology, Re
         out_of_sync.push("the ConfigNodes have no leader".to_owned());
     }
     let mut has_leader: BTreeMap<i64, bool> = BTreeMap::new();
+    // A group with a migrating replica has `None`.
     let mut groups: BTreeMap<i64, Option<BTreeSet<String>>> = BTreeMap::new();
-    let mut data_groups = BTreeMap::new();
+    let mut data_groups: BTreeMap<i64, DataGroup> = BTreeMap::new();
     let mut listed: BTreeMap<i64, u64> = BTreeMap::new();
     for rows in lists.iter().filter(|rows| !rows.is_empty()) {
-        let (down, migrating) = replicas_not_running(rows, &by_id, &mut has_leader)?;
-        out_of_sync.extend(down);
-        moving.extend(migrating);
-        record_holders(rows, &by_id, &mut groups)?;
-        record_data_groups(rows, &by_id, &mut data_groups)?;
-        for node in rows.ids("DataNodeId")? {
-            *listed.entry(node).or_default() += 1;
+        for replica in replicas(rows, &by_id)? {
+            let ListedReplica { region, address, member, status, .. } = replica;
+            let is_moving = matches!(status, "Adding" | "Removing");
+            *listed.entry(member.id).or_default() += 1;
+            *has_leader.entry(region).or_default() |=
+                replica.is_leader && member.state != MemberState::Unknown;
+            // A member that is down is reported separately.
+            if member.state == MemberState::Running && state(status) != MemberState::Running {
+                let messages = if is_moving { &mut moving } else { &mut out_of_sync };
+                messages.push(format!("region {region} on {} is {status}", host(address)));
+            }
+            match groups.entry(region).or_insert_with(|| Some(BTreeSet::new())) {
+                Some(holders) if !is_moving => {
+                    holders.insert(address.clone());
+                }
+                holders => *holders = None,
+            }
+            if replica.is_data && status != "Adding" {
+                let group = data_groups.entry(region).or_default();
+                replica.database.clone_into(&mut group.database);
+                group.holders.insert(address.clone());
+            }
         }
     }
     match topology.unknown.get(&TopologyPart::Regions) {
@@ -124,70 +140,34 @@ fn unlisted_replicas(
     incomplete.map(message).collect()
 }
 
-/// Returns messages for the replicas that are down and for those that are migrating, on running members only: a member that is
-/// down is reported separately. Also records in `has_leader` whether each region group has a reachable leader.
-fn replicas_not_running(
-    rows: &Rows<'_>,
-    members: &BTreeMap<i64, (&String, &TopologyMember)>,
-    has_leader: &mut BTreeMap<i64, bool>,
-) -> Result<(Vec<String>, Vec<String>), ResponseError> {
+/// A row of `SHOW REGIONS`.
+struct ListedReplica<'a> {
+    region: i64,
+    address: &'a String,
+    member: &'a TopologyMember,
+    status: &'a str,
+    database: &'a str,
+    is_leader: bool,
+    is_data: bool,
+}
+
+fn replicas<'a>(
+    rows: &Rows<'a>,
+    members: &BTreeMap<i64, (&'a String, &'a TopologyMember)>,
+) -> Result<Vec<ListedReplica<'a>>, ResponseError> {
     let (regions, nodes) = (rows.ids("RegionId")?, rows.ids("DataNodeId")?);
     let (statuses, roles) = (rows.strings("Status")?, rows.strings("Role")?);
-    let (mut down, mut migrating) = (Vec::new(), Vec::new());
-    for (at, region) in regions.iter().enumerate() {
-        let (address, member) =
-            members.get(&nodes[at]).ok_or_else(|| rows.invalid_column("DataNodeId"))?;
-        let is_down = member.state == MemberState::Unknown;
-        *has_leader.entry(*region).or_default() |= roles[at] == "Leader" && !is_down;
-        if member.state == MemberState::Running && state(statuses[at]) != MemberState::Running {
-            let message = format!("region {region} on {} is {}", host(address), statuses[at]);
-            if is_moving(statuses[at]) { migrating.push(message) } else { down.push(message) }
-        }
-    }
-    Ok((down, migrating))
-}
-
-fn is_moving(status: &str) -> bool {
-    matches!(status, "Adding" | "Removing")
-}
-
-/// Records the members that hold each region group, or `None` for a group with a migrating replica.
-fn record_holders(
-    rows: &Rows<'_>,
-    members: &BTreeMap<i64, (&String, &TopologyMember)>,
-    groups: &mut BTreeMap<i64, Option<BTreeSet<String>>>,
-) -> Result<(), ResponseError> {
-    let (regions, nodes) = (rows.ids("RegionId")?, rows.ids("DataNodeId")?);
-    for (at, status) in rows.strings("Status")?.into_iter().enumerate() {
-        let (address, _) =
-            members.get(&nodes[at]).ok_or_else(|| rows.invalid_column("DataNodeId"))?;
-        let holders = groups.entry(regions[at]).or_insert_with(|| Some(BTreeSet::new()));
-        match holders {
-            Some(all) if !is_moving(status) => {
-                all.insert((*address).clone());
-            }
-            _ => *holders = None,
-        }
-    }
-    Ok(())
-}
-
-/// Records the members that hold a complete replica of each data region.
-fn record_data_groups(
-    rows: &Rows<'_>,
-    members: &BTreeMap<i64, (&String, &TopologyMember)>,
-    groups: &mut BTreeMap<i64, DataGroup>,
-) -> Result<(), ResponseError> {
-    let (regions, nodes) = (rows.ids("RegionId")?, rows.ids("DataNodeId")?);
-    let (statuses, databases) = (rows.strings("Status")?, rows.strings("Database")?);
-    for (at, kind) in rows.strings("Type")?.into_iter().enumerate() {
-        if kind == "DataRegion" && statuses[at] != "Adding" {
-            let (address, _) =
-                members.get(&nodes[at]).ok_or_else(|| rows.invalid_column("DataNodeId"))?;
-            let group = groups.entry(regions[at]).or_default();
-            databases[at].clone_into(&mut group.database);
-            group.holders.insert((*address).clone());
-        }
-    }
-    Ok(())
+    let holders: Option<Vec<_>> = nodes.iter().map(|node| members.get(node)).collect();
+    let holders = holders.ok_or_else(|| rows.invalid_column("DataNodeId"))?;
+    let (databases, kinds) = (rows.strings("Database")?, rows.strings("Type")?);
+    let replicas = holders.into_iter().enumerate().map(|(at, &(address, member))| ListedReplica {
+        region: regions[at],
+        address,
+        member,
+        status: statuses[at],
+        database: databases[at],
+        is_leader: roles[at] == "Leader",
+        is_data: kinds[at] == "DataRegion",
+    });
+    Ok(replicas.collect())
 }

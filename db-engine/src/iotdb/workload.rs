@@ -92,18 +92,15 @@ const GRACE_SECONDS: i64 = 180;
 pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
     let kind = if pool.role == Role::Control { CONFIG_NODE } else { DATA_NODE };
     let memory = memory::split(pool.memory_bytes);
-    let setting = |name: &str| pool.settings.get(name).or_else(|| cluster.settings.get(name));
-    let is_async = match setting(replication::WAL_MODE) {
+
+    let is_async = match pool.setting(cluster, replication::WAL_MODE) {
         Some(mode) => Iotdb.durability(&|_| Some(mode)) == Durability::Async,
         None => cluster.durability == Some(Durability::Async),
     };
     let serves_tls = cluster.serves_tls && pool.role != Role::Control;
     let ready = |failures| {
-        if serves_tls {
-            tls::probe(tcp(kind.readiness_port, 5, failures), kind.readiness_port)
-        } else {
-            tcp(kind.readiness_port, 5, failures)
-        }
+        let probe = tcp(kind.readiness_port, 5, failures);
+        if serves_tls { tls::probe(probe, kind.readiness_port) } else { probe }
     };
     let records_stops = pool.role.stores_data() && is_async;
     Workload {
@@ -267,9 +264,9 @@ pub fn region_capacity(cluster: &ClusterSpec, pool: &PoolSpec, replicas: u64) ->
         return None;
     }
     let memory = memory::split(pool.memory_bytes);
-    let setting = |name: &str| pool.settings.get(name).or_else(|| cluster.settings.get(name));
+
     let bytes = |name: &str, default: u64| {
-        setting(name).and_then(|size| size.parse().ok()).unwrap_or(default)
+        pool.setting(cluster, name).and_then(|size| size.parse().ok()).unwrap_or(default)
     };
     let schema = bytes("schema_region_ratis_log_appender_buffer_size_max", memory::RATIS_BUFFER);
     let data = if has_ratis_data_regions(cluster, pool) {
@@ -282,9 +279,7 @@ pub fn region_capacity(cluster: &ClusterSpec, pool: &PoolSpec, replicas: u64) ->
 }
 
 fn has_ratis_data_regions(cluster: &ClusterSpec, pool: &PoolSpec) -> bool {
-    const PROTOCOL: &str = "data_region_consensus_protocol_class";
-    let protocol = pool.settings.get(PROTOCOL).or_else(|| cluster.settings.get(PROTOCOL));
-    protocol.is_some_and(|protocol| protocol.ends_with("RatisConsensus"))
+    pool.setting(cluster, replication::PROTOCOL).is_some_and(replication::is_ratis)
 }
 
 /// Returns the default consensus protocol settings, which a user may override at bootstrap. tsinfra sets them even if they equal
@@ -295,7 +290,7 @@ fn defaults() -> BTreeMap<String, String> {
     [
         ("config_node_consensus_protocol_class", RATIS),
         ("schema_region_consensus_protocol_class", RATIS),
-        ("data_region_consensus_protocol_class", IOT),
+        (replication::PROTOCOL, IOT),
     ]
     .map(|(name, value)| (name.to_owned(), value.to_owned()))
     .into()

@@ -214,8 +214,7 @@ impl KaiwudbSim {
         self.cluster_id.clone_from(&observed.cluster_id);
         self.is_bootstrapped = true;
         self.admit_waiting(now_ms);
-        let mut nodes = std::mem::take(&mut self.nodes);
-        for (_, mut node) in std::mem::take(&mut nodes) {
+        for (_, mut node) in std::mem::take(&mut self.nodes) {
             let member = observed.members.get(&node.address);
             node.is_decommissioning =
                 member.is_some_and(|member| member.state == MemberState::Leaving);

@@ -11,6 +11,7 @@ mod global;
 mod digest;
 mod transfer;
 
+use crate::backup::fingerprint::fnv1a;
 use crate::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Fingerprint, Instruction,
     QueryResult, TimeRange,
@@ -140,11 +141,7 @@ fn exporter<'a>(topology: &'a Topology, database: &str) -> Result<&'a str, Strin
             "{host} is down, and has the only replica of a vgroup of `{database}`"
         ));
     }
-    let weight = |address: &&str| {
-        // FNV-1a, which unlike the standard library's hasher is the same in every build.
-        let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-        address.bytes().chain(database.bytes()).fold(0xcbf2_9ce4_8422_2325, step)
-    };
+    let weight = |address: &&str| fnv1a(address.bytes().chain(database.bytes()));
     let members = topology.members.iter();
     let able =
         members.filter(|(_, member)| member.state == MemberState::Running && member.regions > 0);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::moves::COMMUNITY;
 use crate::cluster::ClusterSpec;
 use crate::database_change::{DatabaseChange, DatabaseCondition};
 use crate::engine::{ResponseError, Topology, Unsupported};
@@ -15,9 +16,6 @@ use crate::tdengine::shows::VARIABLES;
 /// `source/common/src/tglobal.c` of 3.3.6.6, without [`FIXED`] and the S3 login. Effects and defaults were recorded from the
 /// community edition of that release.
 const TABLE: &str = include_str!("globals.txt");
-
-/// The name of TDengine's community edition, which cannot alter [`AlterEffect::Enterprise`] settings.
-const COMMUNITY: &str = "community";
 
 /// The effect of `ALTER ALL DNODES` on a global setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use crate::statement::Statement;
 use crate::tdengine::Tdengine;
 
 /// The edition name that `ins_cluster` reports for the community edition, in which `SPLIT VGROUP` does nothing (recorded).
-const COMMUNITY: &str = "community";
+pub(super) const COMMUNITY: &str = "community";
 
 impl Movement for Tdengine {
     fn check_scale_out(

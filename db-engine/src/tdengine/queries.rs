@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::engine::{
-    Login, MemberState, ObservedDatabase, ResponseError, Topology, TopologyMember, Voter, host,
+    MemberState, ObservedDatabase, ResponseError, Topology, TopologyMember, Voter, host,
 };
 use crate::placement::replica_map::ReplicaMap;
 use crate::rows::Rows;
@@ -83,12 +83,11 @@ pub fn read(responses: &[Answer]) -> Result<Topology, ResponseError> {
         busy,
         out_of_sync,
         leaderless,
-        moving: Vec::new(),
+
         blocked_removals: offline_dropping,
         sole_replicas,
         replicas: replica_map.and_then(ReplicaMap::into_shared),
-        login: Login::default(),
-        group_counts: BTreeMap::new(),
+
         ..Topology::default()
     })
 }

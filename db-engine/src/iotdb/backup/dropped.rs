@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::sql::{self, identifier};
 use crate::backup::{DatabaseDefinition, TableShape};
 use crate::iotdb::releases;
-use crate::iotdb::repair::LOAD_DIR;
+use crate::iotdb::repair::load_tables_statement;
 use crate::statement::Statement;
 
 /// Returns the names of the tables in the notation of `tables.sh`.
@@ -48,13 +48,8 @@ pub(super) fn create_devices(
     let is_needed = releases::for_version(version).loses_devices_with_dropped_columns
         && output.lines().any(|line| line == "columns");
     is_needed.then(|| {
-        let name = sql::literal(&database.name);
-        let options = format!(
-            "'database-name'={name}, 'on-success'='delete', 'tablet-conversion-threshold'='{}'",
-            i64::MAX
-        );
-        Statement::long_running(format!("LOAD '{LOAD_DIR}/restore-columns' WITH ({options})"))
-            .with_table_dialect()
+        let threshold = format!(", 'tablet-conversion-threshold'='{}'", i64::MAX);
+        load_tables_statement("restore-columns", &database.name, &threshold)
     })
 }
 

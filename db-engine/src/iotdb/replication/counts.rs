@@ -10,7 +10,7 @@ use crate::iotdb::queries::ALL_TTL;
 use crate::iotdb::repair::script_argv;
 use crate::replication::comparison::{BucketCounts, ComparisonStatements, ReplicaCounts};
 use crate::rows::Rows;
-use crate::statement::{Answer, QuerySpec, ResultTable, Statement};
+use crate::statement::{Answer, QuerySpec, Statement};
 
 /// The first word of a statement that runs the script instead of SQL.
 pub const PROGRAM: &str = "count-values";
@@ -76,6 +76,5 @@ fn parse_response(output: &CommandOutput) -> Result<Answer, MalformedOutput> {
     }
     let number = |word: &str| word.parse::<i64>().map_or(Value::Null, Value::from);
     let rows = output.stdout.lines().map(|line| line.split(' ').map(number).collect()).collect();
-    let columns = COUNTS.columns.iter().map(|&name| name.to_owned()).collect();
-    Ok(Answer::ResultTable(ResultTable { columns, rows }))
+    Ok(Answer::ResultTable(COUNTS.table(rows)))
 }

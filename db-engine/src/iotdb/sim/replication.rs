@@ -13,7 +13,7 @@ use crate::engine::host;
 use crate::iotdb::releases;
 use crate::iotdb::repair::PROGRAM;
 use crate::iotdb::replication::counts;
-use crate::statement::{Answer, ResultTable, Statement};
+use crate::statement::{Answer, Statement};
 
 /// The last written log index (`searchIndex`) that every simulated sender reports. Only its lead over `currentSyncIndex` matters.
 const SEARCH_INDEX: u64 = 100_000;
@@ -151,10 +151,7 @@ impl IotdbSim {
             vec![json!(bucket), json!(values), json!(values), json!(0), json!(0)]
         };
         let rows = gaps.filter(|gap| gap.backlog.is_none()).enumerate().map(row).collect();
-        Answer::ResultTable(ResultTable {
-            columns: counts::COUNTS.columns.iter().map(|&name| name.to_owned()).collect(),
-            rows,
-        })
+        Answer::ResultTable(counts::COUNTS.table(rows))
     }
 
     /// Runs a statement on the files of the DataNode at `recipient`. Returns `None` for any other statement.

@@ -46,9 +46,7 @@ pub(super) fn table(
         return None;
     }
     if !dialect.is_default() && upper == queries::TABLE_DATABASES.text {
-        let columns =
-            queries::TABLE_DATABASES.columns.iter().map(|&column| column.to_owned()).collect();
-        return Some(ResultTable { columns, rows: super::databases::table_databases(sim) });
+        return Some(queries::TABLE_DATABASES.table(super::databases::table_databases(sim)));
     }
     let (show, mut rows) = match parse_node_filter(upper) {
         Some(nodes) => (queries::REGIONS, regions::rows(sim, now_ms, &[true, false], Some(&nodes))),
@@ -57,8 +55,7 @@ pub(super) fn table(
     if let Some(at) = show.columns.iter().position(|column| *column == "Database") {
         rows.retain(|row| row[at].as_str().is_some_and(|database| is_shown(dialect, database)));
     }
-    let columns = show.columns.iter().map(|&column| column.to_owned()).collect();
-    Some(ResultTable { columns, rows })
+    Some(show.table(rows))
 }
 
 fn parse_node_filter(upper: &str) -> Option<Vec<i64>> {
@@ -95,8 +92,7 @@ fn cluster_id(sim: &IotdbSim, _: u64) -> Vec<IotdbRow> {
 
 /// Returns the result of `SHOW VERSION`, which a DataNode answers locally.
 pub(super) fn version(sim: &IotdbSim, version: &str) -> ResultTable {
-    let columns = queries::VERSION.columns.iter().map(|&column| column.to_owned()).collect();
-    ResultTable { columns, rows: vec![version_columns(sim, version)] }
+    queries::VERSION.table(vec![version_columns(sim, version)])
 }
 
 fn version_columns(sim: &IotdbSim, version: &str) -> IotdbRow {

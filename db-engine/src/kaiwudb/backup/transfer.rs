@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::catalog::{PUBLIC, SCRATCH_TABLE};
 use super::sql::{qualify, quote};
+use crate::backup::fingerprint::fnv1a;
 use crate::backup::{DatabaseDefinition, Definitions, ExportUnit, Instruction, TableShape};
 use crate::statement::Statement;
 use crate::topology::{MemberState, Topology};
@@ -23,8 +24,7 @@ const EXPORT_THREADS: u32 = 2;
 
 /// Derives a directory from an untrusted name, with FNV-1a. Restores of existing backups depend on the result.
 fn directory(name: &str) -> String {
-    let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    format!("{:016x}", name.bytes().fold(0xcbf2_9ce4_8422_2325, mix))
+    format!("{:016x}", fnv1a(name.bytes()))
 }
 
 fn check_directories<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), String> {

@@ -20,8 +20,7 @@ pub(super) fn table(sim: &KaiwudbSim, text: &str, now_ms: u64) -> Option<ResultT
         _ if show == SETTINGS => tables::settings(sim),
         _ => sim.listed_databases(),
     };
-    let columns = show.columns.iter().map(|&column| column.to_owned()).collect();
-    Some(ResultTable { columns, rows })
+    Some(show.table(rows))
 }
 
 /// The output of `node decommission 4 5 --wait=none`.

@@ -52,8 +52,7 @@ pub(super) fn table(sim: &KaiwudbSim, text: &str, now_ms: u64) -> Option<ResultT
         // The simulator has no upgrade marks.
         _ => sim.nodes.keys().map(|id| vec![json!(id.to_string()), json!("f")]).collect(),
     };
-    let columns = show.columns.iter().map(|&column| column.to_owned()).collect();
-    Some(ResultTable { columns, rows })
+    Some(show.table(rows))
 }
 
 /// Simulates the query for a range on a given node. Returns one row, or none if the node has no replicas.

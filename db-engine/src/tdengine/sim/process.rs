@@ -1,6 +1,7 @@
 //! The `Simulation` implementation for TDengine, which maps container processes to simulated dnodes.
 
 use super::{DnodeProcess as Dnode, Entrypoint, TdengineBootstrap, TdengineSim};
+use crate::backup::fingerprint::fnv1a;
 use crate::engine::{StopDelay, Topology};
 use crate::placement::replica_map::{Load, LoadError};
 use crate::process::{DatabaseProcess, Simulation};
@@ -16,10 +17,7 @@ const SUPPORT_VNODES: u32 = 13;
 
 /// Hashes a cluster ID string to the numeric ID that TDengine needs (62 bits of FNV-1a).
 fn numeric_cluster_id(id: &str) -> i64 {
-    let hash = id.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
-    });
-    i64::try_from(hash >> 2).unwrap_or_default()
+    i64::try_from(fnv1a(id.bytes()) >> 2).unwrap_or_default()
 }
 
 impl TdengineSim {

@@ -22,8 +22,7 @@ pub(super) fn table(
 ) -> Option<ResultTable> {
     let upper = text.split_whitespace().collect::<Vec<_>>().join(" ").to_uppercase();
     let (show, rows) = find(&upper)?;
-    let columns = show.columns.iter().map(|&column| column.to_owned()).collect();
-    Some(ResultTable { columns, rows: rows(bootstrap, cluster, now_ms) })
+    Some(show.table(rows(bootstrap, cluster, now_ms)))
 }
 
 fn find(upper: &str) -> Option<(QuerySpec, TdengineRowsFn)> {
