@@ -1,11 +1,8 @@
 //! Engines, roles, pools and members: the concepts that all supported databases share.
 
-mod clients;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-pub use clients::{ClientProtocol, ClientSpec};
 use serde::{Deserialize, Serialize};
 
 #[derive(
@@ -377,4 +374,37 @@ impl PoolSpec {
 pub fn version_numbers(version: &str) -> Vec<u64> {
     let plain = version.split('-').next().unwrap_or(version);
     plain.split('.').map_while(|part| part.parse().ok()).collect()
+}
+
+/// A protocol that `expose.ports` can select.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClientProtocol {
+    /// The protocol of the database's own drivers and shell.
+    Native,
+    Rest,
+    Mqtt,
+    /// The web console.
+    Ui,
+}
+
+impl ClientProtocol {
+    pub const ALL: [Self; 4] = [Self::Native, Self::Rest, Self::Mqtt, Self::Ui];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Native => "native",
+            Self::Rest => "rest",
+            Self::Mqtt => "mqtt",
+            Self::Ui => "ui",
+        }
+    }
+}
+
+/// The client access that members must be configured for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClientSpec {
+    /// The protocols that the stack selects. Empty if the stack uses the engine's default ports.
+    pub protocols: Vec<ClientProtocol>,
+    /// Whether the stack replaces the vendor's default password.
+    pub has_credentials: bool,
 }

@@ -14,4 +14,3 @@ pub(crate) mod scripted;
 pub(crate) mod trace;
 pub(super) mod trust;
 pub(crate) mod warning;
-mod expired;

@@ -4,7 +4,6 @@
 //! need not be exposed, and a kubeconfig is sufficient.
 
 pub(super) mod login;
-pub(super) mod credentials;
 mod errors;
 mod stream;
 mod secret;

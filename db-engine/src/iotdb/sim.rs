@@ -17,7 +17,6 @@ mod removal;
 mod replication;
 mod rows;
 mod tables;
-mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 

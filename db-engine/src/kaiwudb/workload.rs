@@ -4,10 +4,11 @@
 //! uses `--privileged` and unlimited locked memory. These pods have neither, and it is untested whether time series need them.
 //! The layout of the certificate directory is from `pkg/security/certificate_loader.go` of KWDB/KWDB at a5c90efc.
 
-mod access;
 mod import;
 
-use crate::cluster::{ClusterSpec, PoolSpec, Role, VolumeContent};
+use crate::cluster::{ClientProtocol, ClusterSpec, PoolSpec, Role, VolumeContent};
+use crate::engine::{ClientAccess, ClientEndpoint};
+use crate::kaiwudb::Kaiwudb;
 use crate::kaiwudb::compute::LOCALITY;
 use crate::kaiwudb::dialect::{KaiwudbDialect, ServerBinary};
 use crate::kaiwudb::queries::NODE;
@@ -140,4 +141,29 @@ fn seeds(first: &str) -> impl Iterator<Item = String> {
     let pool = name.trim_end_matches(|character: char| character.is_ascii_digit()).to_owned();
     let domain = domain.to_owned();
     (0..SEED_COUNT).map(move |ordinal| format!("{pool}{ordinal}.{domain}"))
+}
+
+impl ClientAccess for Kaiwudb {
+    fn client_protocols(&self) -> &'static [(ClientProtocol, Port)] {
+        &[
+            (ClientProtocol::Native, Port { name: "client", number: PORT }),
+            (ClientProtocol::Ui, Port { name: "http", number: HTTP_PORT }),
+        ]
+    }
+
+    fn client_command(&self, protocol: ClientProtocol, to: &ClientEndpoint<'_>) -> Option<String> {
+        let ClientEndpoint { host, port, user, .. } = to;
+        // The certificates do not name the nodes or the load balancer.
+        let mode = if to.is_inside { "verify-full" } else { "verify-ca" };
+        let tls = to.certificates.map_or_else(
+            || "sslmode=disable".to_owned(),
+            |dir| {
+                format!(
+                    "sslmode={mode} sslrootcert={dir}/ca.crt sslcert={dir}/client.root.crt sslkey={dir}/client.root.key"
+                )
+            },
+        );
+        (protocol == ClientProtocol::Native)
+            .then(|| format!("psql \"host={host} port={port} user={user} dbname=defaultdb {tls}\""))
+    }
 }

@@ -1,13 +1,12 @@
 //! The constants of the TDengine engine.
 
-mod monitoring;
-
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use crate::cluster::Role;
 use crate::engine::{
-    CountKey, CountKind, DatabaseKeys, EngineCount, EngineInfo, EngineTerms, RoleTitle,
+    Alert, CountKey, CountKind, DatabaseKeys, EngineCount, EngineInfo, EngineTerms, Exporter,
+    Monitoring, Panel, RoleTitle,
 };
 use crate::placement::separation::Separation;
 use crate::statement::Statement;
@@ -87,7 +86,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     max_address_length: 127,
     // A new member probes the taosAdapters of the seed nodes.
     member_ports: &[workload::SERVER_PORT, workload::REST_PORT],
-    monitoring: &monitoring::MONITORING,
+    monitoring: &MONITORING,
     memory_use: "increase `resources.memory`: it must cover taosd, taosAdapter and every vnode",
     engine_counts: &COUNTS,
     database_keys: &DATABASE,
@@ -133,3 +132,42 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     replication: None,
     durability_setting: None,
 });
+
+/// taosAdapter's Prometheus endpoint, which is always on. taosd has no endpoint of its own.
+static MONITORING: Monitoring = Monitoring {
+    exporter: |_, _| {
+        let settings = Vec::new();
+        Ok(Exporter {
+            port: workload::REST_PORT,
+            path: "/metrics",
+            uses_certificates: false,
+            settings,
+        })
+    },
+    limitation: Some(
+        "TDengine's members export only taosAdapter's process metrics. Metrics of vgroups, mnodes and disks require \
+         taosKeeper, which tsinfra does not run. Also alert on `tsinfra status --detailed-exitcode`.",
+    ),
+    alerts: &[Alert {
+        name: "TDengineAdapterMemoryHigh",
+        query: "max by (pod) (taosadapter_system_mem_percent{MEMBERS}) > 50",
+        minutes: 10,
+        is_critical: false,
+        description: "taosAdapter in {{ $labels.pod }} uses more than 50% of the memory, and taosd needs the rest. Increase \
+            `resources.memory`.",
+    }],
+    panels: &[
+        Panel::new(
+            "taosAdapter CPU",
+            "max by (pod) (taosadapter_system_cpu_percent{MEMBERS})",
+            "{{pod}}",
+            "percent",
+        ),
+        Panel::new(
+            "taosAdapter memory",
+            "max by (pod) (taosadapter_system_mem_percent{MEMBERS})",
+            "{{pod}}",
+            "percent",
+        ),
+    ],
+};

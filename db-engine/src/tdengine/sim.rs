@@ -16,7 +16,6 @@ mod process;
 mod errors;
 mod timelines;
 mod adopt;
-mod timestamps;
 mod start;
 mod statements;
 mod tables;

@@ -9,15 +9,15 @@
 //! - taosd reads settings from environment variables ([`settings`](crate::tdengine::settings)), except for the global
 //!   settings of an existing cluster ([`globals`]).
 
-mod access;
 mod import;
 
 use std::collections::BTreeMap;
 
-use crate::cluster::{ClusterSpec, PoolSpec, Role, VolumeContent};
+use crate::cluster::{ClientProtocol, ClusterSpec, PoolSpec, Role, VolumeContent};
+use crate::engine::{ClientAccess, ClientEndpoint};
 use crate::tdengine::queries::DNODE;
 use crate::tdengine::settings::{RESERVED, SUPPORT_VNODES, check_setting_name, env_name};
-use crate::tdengine::{globals, lifecycle, releases};
+use crate::tdengine::{Tdengine, globals, lifecycle, releases};
 use crate::workload::{
     EnvValue, PersistentDir, Port, Probe, ProbeCheck, VendorImage, Workload, escape_env,
 };
@@ -156,4 +156,33 @@ fn identity(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(&'static str, String
 /// (measured). Under writes, each vnode uses another 256 MiB (its database's `BUFFER`).
 pub fn min_memory_bytes(role: Role) -> u64 {
     if role.stores_data() { 1 << 30 } else { 512 << 20 }
+}
+
+impl ClientAccess for Tdengine {
+    fn client_protocols(&self) -> &'static [(ClientProtocol, Port)] {
+        &[
+            (ClientProtocol::Rest, Port { name: "client", number: REST_PORT }),
+            (ClientProtocol::Native, Port { name: "native", number: SERVER_PORT }),
+        ]
+    }
+
+    fn client_command(&self, protocol: ClientProtocol, to: &ClientEndpoint<'_>) -> Option<String> {
+        let ClientEndpoint { host, port, user, password, .. } = to;
+        match protocol {
+            ClientProtocol::Rest => Some(format!(
+                "curl -u {user}:{password} -d 'SHOW DATABASES' http://{host}:{port}/rest/sql"
+            )),
+            ClientProtocol::Native if to.is_inside => {
+                Some(format!("taos -h {host} -P {port} -u {user} -p{password}"))
+            }
+            ClientProtocol::Native | ClientProtocol::Mqtt | ClientProtocol::Ui => None,
+        }
+    }
+
+    fn outside_advice(&self, protocol: ClientProtocol) -> Option<&'static str> {
+        (protocol == ClientProtocol::Native).then_some(
+            "Clients outside Kubernetes must use REST or WebSocket (the `rest` port). The `native` port redirects \
+             clients to the dnodes' DNS names, which resolve only inside Kubernetes.",
+        )
+    }
 }

@@ -26,7 +26,7 @@ use tower::util::BoxCloneService;
 use tower::{BoxError, Service, ServiceBuilder, ServiceExt as _};
 
 use crate::live::client::credentials::{CredentialSnapshot, KubeCredentials, TlsIdentity};
-use crate::live::client::expired::ExpiredClientCertificate;
+use crate::live::client::errors::ExpiredClientCertificate;
 use crate::live::client::trace::{ResponseBody, Trace};
 use crate::live::client::trust::KubeconfigVerifier;
 

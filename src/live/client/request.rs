@@ -25,8 +25,8 @@ use crate::live::client::errors::{
 use crate::live::client::retries::Retries;
 use crate::live::client::trace::Trace;
 use crate::live::client::warning;
-use crate::live::database::credentials::LoginCache;
 use crate::live::database::idle::IdleConnections;
+use crate::live::database::login::LoginCache;
 use crate::world::Permission;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -3,11 +3,11 @@
 use db_engine::engine::{GrpcCall, Request};
 use db_engine::statement::{Answer, Mode};
 
-use super::credentials::DatabaseCredentials;
 use super::errors::ConnectionError;
 use super::grpc::GrpcConnection;
 use super::http::HttpConnection;
 use super::idle::IdleConnection;
+use super::login::DatabaseCredentials;
 use super::postgres::SqlConnection;
 use super::request_log::LoggedStatement;
 use super::transport::MemberChannel;

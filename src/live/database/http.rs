@@ -8,8 +8,8 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, Response};
 use tokio::task::AbortHandle;
 
-use super::credentials::DatabaseCredentials;
 use super::errors::{ConnectionError, RESPONSE_BYTES_MAX};
+use super::login::DatabaseCredentials;
 use super::request_log::{LoggedStatement, MemberLog};
 use super::stream::{MemberStream, Origin};
 

@@ -1,15 +1,17 @@
 //! Selects the credentials for a database: those in its Secret, or the previous ones until the new password has been
 //! set.
 
-use std::sync::PoisonError;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use db_engine::engine::{self, Login, Unsupported};
 use db_engine::statement::{Answer, HIDDEN, Statement};
 use serde_json::Value;
 
-use super::credentials::{DatabaseCredentials, LoginCache};
 use super::secret::{self, SecretDefect, SecretReadError};
 use crate::live::client::request::ApiClient;
 use crate::observed::DatabaseScope;
@@ -194,6 +196,27 @@ pub(crate) fn read_logins(
         cache_entry: None,
     })
 }
+
+/// A user name and password. `Debug` is not implemented, so that they cannot be printed by accident.
+pub(crate) struct DatabaseCredentials {
+    pub(super) user: String,
+    pub(super) password: String,
+}
+
+impl DatabaseCredentials {
+    pub(super) fn new(user: &str, password: &str) -> Self {
+        Self { user: user.to_owned(), password: password.to_owned() }
+    }
+
+    pub(super) fn header(&self) -> String {
+        format!("Basic {}", STANDARD.encode(format!("{}:{}", self.user, self.password)))
+    }
+}
+
+/// The login that each database last accepted, by namespace and cluster. The next connection tries that login first, to avoid
+/// repeated failed logins.
+#[derive(Debug, Default)]
+pub(crate) struct LoginCache(pub(super) Mutex<BTreeMap<(String, String), Login>>);
 
 #[cfg(test)]
 mod tests {

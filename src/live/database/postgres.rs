@@ -14,8 +14,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, ReadBuf};
 use tokio::task::JoinSet;
 use tokio_postgres::{Client, Config, Error, NoTls, SimpleQueryMessage, SimpleQueryRow};
 
-use super::credentials::DatabaseCredentials;
 use super::errors::{ConnectionError, RESPONSE_BYTES_MAX};
+use super::login::DatabaseCredentials;
 use super::stream::{ByteStream, MemberStream};
 use crate::wording::with_causes;
 

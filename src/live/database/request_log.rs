@@ -4,8 +4,8 @@ use db_engine::statement::{Answer, ResultTable, format_code};
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use serde_json::{Map, Value, json};
 
-use super::credentials::DatabaseCredentials;
 use super::errors::ConnectionError;
+use super::login::DatabaseCredentials;
 use crate::live::client::trace::{LogEntry, LogLevel, Trace};
 use crate::wording::count;
 

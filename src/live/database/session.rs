@@ -5,10 +5,9 @@ use db_engine::statement::{Answer, Statement};
 use tokio::time::timeout;
 
 use super::connections::MemberConnections;
-use super::credentials::DatabaseCredentials;
 use super::errors::{ConnectionError, MEMBER_TIMEOUT, PER_STATEMENT_TIMEOUT, QueryError};
 use super::idle::IdleConnection;
-use super::login::LoginCandidates;
+use super::login::{DatabaseCredentials, LoginCandidates};
 use super::request_log::LoggedStatement;
 use super::transport::MemberChannel;
 

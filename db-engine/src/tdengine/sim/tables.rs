@@ -1,10 +1,10 @@
 //! The query results of a simulated cluster, with the recorded columns, order and JSON types.
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::TdengineBootstrap;
 use super::cluster::{TdengineCluster, TdengineDatabase};
-use super::timestamps::format_timestamp;
 use super::vgroups::Vgroup;
 use crate::statement::ResultTable;
 use crate::tdengine::globals;
@@ -290,4 +290,14 @@ fn variables(_: &TdengineBootstrap, cluster: &TdengineCluster, _: u64) -> Vec<Td
         [name.as_str(), value, "server", "global", ""].map(|text| json!(text)).into()
     };
     all.iter().map(row).collect()
+}
+
+/// The start of simulated time, 2026-01-01, in Unix milliseconds. Not 1970, which TDengine uses to mean "never".
+const EPOCH_MS: i64 = 1_767_225_600_000;
+
+/// Formats a simulated time as a `TIMESTAMP` of TDengine's REST API, for example `2026-01-01T00:00:00.000Z`.
+fn format_timestamp(ms: u64) -> String {
+    let since_1970 = i64::try_from(ms).ok().and_then(|ms| ms.checked_add(EPOCH_MS));
+    let timestamp = since_1970.and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    format!("{:.3}", timestamp.unwrap_or(Timestamp::MAX))
 }
