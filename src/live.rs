@@ -133,7 +133,8 @@ impl World for LiveWorld {
     }
 
     async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
-        database::access(self.api().await.map_err(|error| error.to_string())?, request).await
+        let api = self.api().await.map_err(|error| error.to_string())?;
+        database::access(api, request).await.map_err(|error| error.to_string())
     }
 
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), WriteError> {
@@ -156,15 +157,8 @@ impl World for LiveWorld {
     async fn emit_event(&self, namespace: &str, event: &Value) {
         let path = format!("/api/v1/namespaces/{}/events", percent_encode(namespace));
         if let Ok(api) = self.api_for_writes().await {
-            drop(
-                api.send(&ApiRequest::with_body(
-                    Method::POST,
-                    path,
-                    BodyKind::Plain,
-                    event.clone(),
-                ))
-                .await,
-            );
+            let request = ApiRequest::with_body(Method::POST, path, BodyKind::Plain, event.clone());
+            let _ = api.send(&request).await;
         }
     }
 

@@ -1,11 +1,8 @@
 //! Engines, roles, pools and members: the concepts that all supported databases share.
 
-mod clients;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-pub use clients::{ClientProtocol, ClientSpec};
 use serde::{Deserialize, Serialize};
 
 #[derive(
@@ -141,12 +138,17 @@ impl From<EngineKind> for String {
     }
 }
 
-impl TryFrom<String> for EngineKind {
-    type Error = String;
+/// A stored product name that this release does not support. The message is serde's.
+#[derive(Debug, thiserror::Error)]
+#[error("unknown variant `{0}`")]
+pub struct UnknownEngine(String);
 
-    fn try_from(name: String) -> Result<Self, String> {
+impl TryFrom<String> for EngineKind {
+    type Error = UnknownEngine;
+
+    fn try_from(name: String) -> Result<Self, UnknownEngine> {
         let found = Self::with_dialects().find(|engine| engine.product() == name);
-        found.ok_or_else(|| format!("unknown variant `{name}`"))
+        found.ok_or(UnknownEngine(name))
     }
 }
 
@@ -361,8 +363,48 @@ pub struct PoolSpec {
     pub separate_volumes: BTreeSet<VolumeContent>,
 }
 
+impl PoolSpec {
+    /// The value of a setting for this pool's members: the pool's own, or else the cluster's.
+    pub(crate) fn setting<'a>(&'a self, cluster: &'a ClusterSpec, name: &str) -> Option<&'a str> {
+        self.settings.get(name).or_else(|| cluster.settings.get(name)).map(String::as_str)
+    }
+}
+
 /// A version's numeric components, for comparison: `2.0.5` and `2.0.5-beta` are both `[2, 0, 5]`.
 pub fn version_numbers(version: &str) -> Vec<u64> {
     let plain = version.split('-').next().unwrap_or(version);
     plain.split('.').map_while(|part| part.parse().ok()).collect()
+}
+
+/// A protocol that `expose.ports` can select.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClientProtocol {
+    /// The protocol of the database's own drivers and shell.
+    Native,
+    Rest,
+    Mqtt,
+    /// The web console.
+    Ui,
+}
+
+impl ClientProtocol {
+    pub const ALL: [Self; 4] = [Self::Native, Self::Rest, Self::Mqtt, Self::Ui];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Native => "native",
+            Self::Rest => "rest",
+            Self::Mqtt => "mqtt",
+            Self::Ui => "ui",
+        }
+    }
+}
+
+/// The client access that members must be configured for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClientSpec {
+    /// The protocols that the stack selects. Empty if the stack uses the engine's default ports.
+    pub protocols: Vec<ClientProtocol>,
+    /// Whether the stack replaces the vendor's default password.
+    pub has_credentials: bool,
 }

@@ -88,7 +88,8 @@ pub struct ForeignConfig {
 }
 
 impl ForeignConfig {
-    pub(crate) fn new(role: Role, (data_dir, log_dir): (&str, &str)) -> Self {
+    pub(crate) fn new(role: Role, engine: &impl Import) -> Self {
+        let (data_dir, log_dir) = engine.directories();
         Self {
             role,
             settings: BTreeMap::new(),
@@ -116,7 +117,7 @@ pub(crate) fn check_fixed_port(
     value: Option<&str>,
     expected: u16,
 ) -> Result<(), Unsupported> {
-    match value.filter(|it| it.trim().parse() != Ok(expected)) {
+    match value.filter(|port| port.trim().parse() != Ok(expected)) {
         Some(value) => Err(Unsupported::new(
             format!("`{name}` is {value}, but tsinfra supports only port {expected}"),
             COPY_THE_DATA,

@@ -105,8 +105,9 @@ pub fn read(
     let rules = rules.transpose()?;
     let mut databases = BTreeMap::new();
     let tree = Rows::new(DATABASES_DETAILS, responses.first())?;
-    for name in tree.strings("Database")?.into_iter().filter(|it| !it.starts_with("root.__")) {
-        databases.insert(name.to_owned(), options(rules.as_ref().map(|it| tree_ttl(it, name))));
+    for name in tree.strings("Database")?.into_iter().filter(|name| !name.starts_with("root.__")) {
+        databases
+            .insert(name.to_owned(), options(rules.as_ref().map(|rules| tree_ttl(rules, name))));
     }
     if release.has_tables {
         let tables = ttls(&Rows::new(TABLE_DATABASES, responses.get(2))?, "Database")?;
@@ -142,8 +143,11 @@ pub(super) fn pending_changes(
     cluster: &ClusterSpec,
     topology: &Topology,
 ) -> Result<Vec<DatabaseChange>, Vec<Unsupported>> {
-    let errors: Vec<Unsupported> =
-        cluster.databases.iter().filter_map(|it| check(cluster, topology, it).err()).collect();
+    let errors: Vec<Unsupported> = cluster
+        .databases
+        .iter()
+        .filter_map(|(name, wanted)| check(cluster, topology, name, wanted).err())
+        .collect();
     if !errors.is_empty() {
         return Err(errors);
     }
@@ -173,7 +177,8 @@ pub(super) fn pending_changes(
 fn check(
     cluster: &ClusterSpec,
     topology: &Topology,
-    (name, wanted): (&String, &DatabaseSpec),
+    name: &str,
+    wanted: &DatabaseSpec,
 ) -> Result<(), Unsupported> {
     let (version, release) = (&cluster.version, releases::for_version(&cluster.version));
     if !is_tree_model(name) && !release.has_tables {
@@ -183,7 +188,7 @@ fn check(
             ),
             format!(
                 "name the database `\"root.{name}\"`, or set `version` to {} or later",
-                releases::first_with(|it| it.has_tables)
+                releases::first_with(|row| row.has_tables)
             ),
         ));
     }
@@ -192,17 +197,21 @@ fn check(
             format!("tsinfra cannot manage the TTL of database `{name}` in IoTDB {version}"),
             format!(
                 "remove `ttl`, or set `version` to {} or later",
-                releases::first_with(|it| it.has_ttl_rules)
+                releases::first_with(|row| row.has_ttl_rules)
             ),
         ));
     }
     let prefix = format!("{name}.");
-    let inner = topology.database_options.range(prefix.clone()..).next().map(|(it, _)| it.as_str());
+    let inner = topology
+        .database_options
+        .range(prefix.clone()..)
+        .next()
+        .map(|(database, _)| database.as_str());
     let mut outer = name.match_indices('.').filter_map(|(at, _)| name.get(..at)).skip(1);
-    let is_database = |it: &&str| {
-        topology.database_options.contains_key(*it) || cluster.databases.contains_key(*it)
+    let is_database = |path: &&str| {
+        topology.database_options.contains_key(*path) || cluster.databases.contains_key(*path)
     };
-    let inner = inner.filter(|it| is_tree_model(name) && it.starts_with(&prefix));
+    let inner = inner.filter(|database| is_tree_model(name) && database.starts_with(&prefix));
     match inner.or_else(|| outer.find(is_database)) {
         None => Ok(()),
         Some(other) => Err(Unsupported::new(
@@ -228,12 +237,7 @@ fn create(name: &str, ttl: Option<u64>) -> DatabaseChange {
     let model = if is_tree_model(name) { "tree" } else { "table" };
     let with = ttl.map(|ms| format!(" with TTL {}", format_period(ms))).unwrap_or_default();
     let title = format!("create {model}-model database `{name}`{with}");
-    change(
-        (name, "create"),
-        (title, "the stack declares it and it does not exist".to_owned()),
-        text,
-        ttl,
-    )
+    change(name, "create", &title, "the stack declares it and it does not exist", text, ttl)
 }
 
 fn set_ttl(name: &str, current: u64, ms: u64) -> DatabaseChange {
@@ -254,12 +258,14 @@ fn set_ttl(name: &str, current: u64, ms: u64) -> DatabaseChange {
         (false, _) => format!("set the TTL of new tables in database `{name}` to {ttl}"),
     };
     let reason = format!("the stack sets a different TTL than {}", format_period(current));
-    change((name, TTL), (title, reason), text, Some(ms))
+    change(name, TTL, &title, &reason, text, Some(ms))
 }
 
 fn change(
-    (name, operation): (&str, &str),
-    (title, reason): (String, String),
+    name: &str,
+    operation: &str,
+    title: &str,
+    reason: &str,
     text: String,
     ttl: Option<u64>,
 ) -> DatabaseChange {
@@ -268,7 +274,7 @@ fn change(
     DatabaseChange {
         name: format!("database/{name}/{operation}"),
         title,
-        reason,
+        reason: reason.to_owned(),
         member: None,
         statement: Some(if is_tree_model(name) {
             statement

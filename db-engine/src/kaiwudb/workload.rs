@@ -4,10 +4,11 @@
 //! uses `--privileged` and unlimited locked memory. These pods have neither, and it is untested whether time series need them.
 //! The layout of the certificate directory is from `pkg/security/certificate_loader.go` of KWDB/KWDB at a5c90efc.
 
-mod access;
 mod import;
 
-use crate::cluster::{ClusterSpec, PoolSpec, Role, VolumeContent};
+use crate::cluster::{ClientProtocol, ClusterSpec, PoolSpec, Role, VolumeContent};
+use crate::engine::{ClientAccess, ClientEndpoint};
+use crate::kaiwudb::Kaiwudb;
 use crate::kaiwudb::compute::LOCALITY;
 use crate::kaiwudb::dialect::{KaiwudbDialect, ServerBinary};
 use crate::kaiwudb::queries::NODE;
@@ -34,13 +35,13 @@ pub fn workload(
 ) -> Workload {
     let program = &dialect.program;
     // The binary does not read this variable; its arguments refer to it.
-    let host = ProcessKind::Node(dialect.branch).address_variable();
+    let host = ProcessKind::Node(dialect.variant).address_variable();
     let is_secured = !cluster.is_insecure;
-    let health = |path, (period_seconds, failures)| Probe {
+    let health = |path, period_seconds, failure_threshold| Probe {
         check: ProbeCheck::Http { uses_tls: is_secured, port: HTTP_PORT, path },
         period_seconds,
         timeout_seconds: 5,
-        failure_threshold: failures,
+        failure_threshold,
     };
     let ports = [Port { name: "client", number: PORT }, Port { name: "http", number: HTTP_PORT }];
     let brpc = program.brpc_port.map(|number| Port { name: "brpc", number });
@@ -51,13 +52,13 @@ pub fn workload(
             repository: program.repository,
             tag: format!("{}{}", program.tag_prefix, cluster.version),
         },
-        command: command((program, host), cluster, pool),
-        env: environment((program, host), cluster, pool),
+        command: command(program, host, cluster, pool),
+        env: environment(program, host, cluster, pool),
         ports: ports.into_iter().chain(brpc).collect(),
         // `/health` responds as soon as the process starts, even before bootstrap.
-        startup: health("/health", (5, 120)),
-        readiness: health("/health?ready=1", (5, 2)),
-        liveness: health("/health", (10, 6)),
+        startup: health("/health", 5, 120),
+        readiness: health("/health?ready=1", 5, 2),
+        liveness: health("/health", 10, 6),
         persistent_dirs: vec![PersistentDir {
             content: VolumeContent::Data,
             sub_path: "data",
@@ -76,7 +77,8 @@ pub fn workload(
 }
 
 fn environment(
-    (program, host): (&ServerBinary, &str),
+    program: &ServerBinary,
+    host: &str,
     cluster: &ClusterSpec,
     pool: &PoolSpec,
 ) -> Vec<(String, EnvValue)> {
@@ -96,7 +98,8 @@ fn environment(
 }
 
 fn command(
-    (program, host): (&ServerBinary, &str),
+    program: &ServerBinary,
+    host: &str,
     cluster: &ClusterSpec,
     pool: &PoolSpec,
 ) -> Vec<String> {
@@ -135,7 +138,32 @@ fn command(
 /// is harmless.
 fn seeds(first: &str) -> impl Iterator<Item = String> {
     let (name, domain) = first.split_once('.').unwrap_or((first, ""));
-    let pool = name.trim_end_matches(|it: char| it.is_ascii_digit()).to_owned();
+    let pool = name.trim_end_matches(|character: char| character.is_ascii_digit()).to_owned();
     let domain = domain.to_owned();
     (0..SEED_COUNT).map(move |ordinal| format!("{pool}{ordinal}.{domain}"))
+}
+
+impl ClientAccess for Kaiwudb {
+    fn client_protocols(&self) -> &'static [(ClientProtocol, Port)] {
+        &[
+            (ClientProtocol::Native, Port { name: "client", number: PORT }),
+            (ClientProtocol::Ui, Port { name: "http", number: HTTP_PORT }),
+        ]
+    }
+
+    fn client_command(&self, protocol: ClientProtocol, to: &ClientEndpoint<'_>) -> Option<String> {
+        let ClientEndpoint { host, port, user, .. } = to;
+        // The certificates do not name the nodes or the load balancer.
+        let mode = if to.is_inside { "verify-full" } else { "verify-ca" };
+        let tls = to.certificates.map_or_else(
+            || "sslmode=disable".to_owned(),
+            |dir| {
+                format!(
+                    "sslmode={mode} sslrootcert={dir}/ca.crt sslcert={dir}/client.root.crt sslkey={dir}/client.root.key"
+                )
+            },
+        );
+        (protocol == ClientProtocol::Native)
+            .then(|| format!("psql \"host={host} port={port} user={user} dbname=defaultdb {tls}\""))
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::moves::COMMUNITY;
 use crate::cluster::ClusterSpec;
 use crate::database_change::{DatabaseChange, DatabaseCondition};
 use crate::engine::{ResponseError, Topology, Unsupported};
@@ -15,9 +16,6 @@ use crate::tdengine::shows::VARIABLES;
 /// `source/common/src/tglobal.c` of 3.3.6.6, without [`FIXED`] and the S3 login. Effects and defaults were recorded from the
 /// community edition of that release.
 const TABLE: &str = include_str!("globals.txt");
-
-/// The name of TDengine's community edition, which cannot alter [`AlterEffect::Enterprise`] settings.
-const COMMUNITY: &str = "community";
 
 /// The effect of `ALTER ALL DNODES` on a global setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +75,7 @@ pub fn defaults() -> BTreeMap<String, String> {
 /// [`ResponseError`] if the response is refused, missing or malformed.
 pub fn read(response: Option<&Answer>) -> Result<BTreeMap<String, String>, ResponseError> {
     let rows = Rows::non_empty(VARIABLES, response)?;
-    let text = |column| rows.column(column, |it| Some(it.as_str().unwrap_or_default()));
+    let text = |column| rows.column(column, |cell| Some(cell.as_str().unwrap_or_default()));
     let rows = text("name")?.into_iter().zip(text("value")?).zip(text("category")?);
     let is_secret = |name: &str| name.to_ascii_lowercase().contains("access");
     let global = rows.filter(|((name, _), category)| *category == "global" && !is_secret(name));
@@ -99,7 +97,7 @@ pub fn pending_changes(
         let is_fixed = FIXED.iter().any(|(fixed, _)| fixed == name);
         let displayed = display_value(value, current);
         (!is_fixed && !displayed.eq_ignore_ascii_case(current))
-            .then(|| alter(name, (value, displayed), current, &topology.edition))
+            .then(|| alter(name, value, displayed, current, &topology.edition))
     };
     cluster.settings.iter().filter_map(pending_change).collect()
 }
@@ -133,7 +131,8 @@ pub(super) fn literal(value: &str) -> Option<String> {
 
 fn alter(
     name: &str,
-    (value, displayed): (&str, String),
+    value: &str,
+    displayed: String,
     current: &str,
     edition: &str,
 ) -> Result<DatabaseChange, Unsupported> {

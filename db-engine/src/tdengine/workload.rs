@@ -9,15 +9,15 @@
 //! - taosd reads settings from environment variables ([`settings`](crate::tdengine::settings)), except for the global
 //!   settings of an existing cluster ([`globals`]).
 
-mod access;
 mod import;
 
 use std::collections::BTreeMap;
 
-use crate::cluster::{ClusterSpec, PoolSpec, Role, VolumeContent};
+use crate::cluster::{ClientProtocol, ClusterSpec, PoolSpec, Role, VolumeContent};
+use crate::engine::{ClientAccess, ClientEndpoint};
 use crate::tdengine::queries::DNODE;
 use crate::tdengine::settings::{RESERVED, SUPPORT_VNODES, check_setting_name, env_name};
-use crate::tdengine::{globals, lifecycle, releases};
+use crate::tdengine::{Tdengine, globals, lifecycle, releases};
 use crate::workload::{
     EnvValue, PersistentDir, Port, Probe, ProbeCheck, VendorImage, Workload, escape_env,
 };
@@ -60,8 +60,8 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
             timeout_seconds: 2,
             failure_threshold: 1800,
         },
-        readiness: exec_probe(lifecycle::readiness_command(), (10, 3)),
-        liveness: exec_probe(["taos-check", "startup"].map(str::to_owned).into(), (20, 6)),
+        readiness: exec_probe(lifecycle::readiness_command(), 10, 3),
+        liveness: exec_probe(["taos-check", "startup"].map(str::to_owned).into(), 20, 6),
         persistent_dirs: vec![PersistentDir {
             content: VolumeContent::Data,
             sub_path: "data",
@@ -84,12 +84,12 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
 }
 
 /// Returns an exec probe. Each run starts a client process, so it needs a longer timeout than a TCP probe.
-fn exec_probe(command: Vec<String>, (period_seconds, failures): (u32, u32)) -> Probe {
+fn exec_probe(command: Vec<String>, period_seconds: u32, failure_threshold: u32) -> Probe {
     Probe {
         check: ProbeCheck::Exec(command),
         period_seconds,
         timeout_seconds: 10,
-        failure_threshold: failures,
+        failure_threshold,
     }
 }
 
@@ -97,7 +97,7 @@ fn exec_probe(command: Vec<String>, (period_seconds, failures): (u32, u32)) -> P
 /// Reserved and invalid setting names are skipped; validation has already rejected them.
 fn env(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(String, EnvValue)> {
     let mut settings: BTreeMap<&str, String> = defaults();
-    let reserved = |name: &str| RESERVED.iter().any(|&(it, _)| it == name);
+    let reserved = |name: &str| RESERVED.iter().any(|&(reserved, _)| reserved == name);
     let in_template =
         |(name, _): &(&String, &String)| !globals::is_set_by_statement(&cluster.version, name);
     for (name, value) in cluster.settings.iter().filter(in_template).chain(&pool.settings) {
@@ -156,4 +156,33 @@ fn identity(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(&'static str, String
 /// (measured). Under writes, each vnode uses another 256 MiB (its database's `BUFFER`).
 pub fn min_memory_bytes(role: Role) -> u64 {
     if role.stores_data() { 1 << 30 } else { 512 << 20 }
+}
+
+impl ClientAccess for Tdengine {
+    fn client_protocols(&self) -> &'static [(ClientProtocol, Port)] {
+        &[
+            (ClientProtocol::Rest, Port { name: "client", number: REST_PORT }),
+            (ClientProtocol::Native, Port { name: "native", number: SERVER_PORT }),
+        ]
+    }
+
+    fn client_command(&self, protocol: ClientProtocol, to: &ClientEndpoint<'_>) -> Option<String> {
+        let ClientEndpoint { host, port, user, password, .. } = to;
+        match protocol {
+            ClientProtocol::Rest => Some(format!(
+                "curl -u {user}:{password} -d 'SHOW DATABASES' http://{host}:{port}/rest/sql"
+            )),
+            ClientProtocol::Native if to.is_inside => {
+                Some(format!("taos -h {host} -P {port} -u {user} -p{password}"))
+            }
+            ClientProtocol::Native | ClientProtocol::Mqtt | ClientProtocol::Ui => None,
+        }
+    }
+
+    fn outside_advice(&self, protocol: ClientProtocol) -> Option<&'static str> {
+        (protocol == ClientProtocol::Native).then_some(
+            "Clients outside Kubernetes must use REST or WebSocket (the `rest` port). The `native` port redirects \
+             clients to the dnodes' DNS names, which resolve only inside Kubernetes.",
+        )
+    }
 }

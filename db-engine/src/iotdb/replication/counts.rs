@@ -3,14 +3,14 @@
 
 use serde_json::Value;
 
-use crate::engine::{CommandOutput, PodCommand, ResponseError};
+use crate::engine::{CommandOutput, MalformedOutput, PodCommand, ResponseError};
 use crate::iotdb::backup::sql;
 use crate::iotdb::databases::is_tree_model;
 use crate::iotdb::queries::ALL_TTL;
 use crate::iotdb::repair::script_argv;
 use crate::replication::comparison::{BucketCounts, ComparisonStatements, ReplicaCounts};
 use crate::rows::Rows;
-use crate::statement::{Answer, QuerySpec, ResultTable, Statement};
+use crate::statement::{Answer, QuerySpec, Statement};
 
 /// The first word of a statement that runs the script instead of SQL.
 pub const PROGRAM: &str = "count-values";
@@ -68,7 +68,7 @@ pub(in crate::iotdb) fn command(statement: &Statement) -> Option<PodCommand> {
     Some(PodCommand { container: "datanode", argv, parse_response })
 }
 
-fn parse_response(output: &CommandOutput) -> Result<Answer, String> {
+fn parse_response(output: &CommandOutput) -> Result<Answer, MalformedOutput> {
     if output.exit_code != 0 {
         // The script prints a dot for each file, so that proxies do not close an idle connection.
         let message = output.stderr.lines().last().unwrap_or_default().trim_matches('.').to_owned();
@@ -76,6 +76,5 @@ fn parse_response(output: &CommandOutput) -> Result<Answer, String> {
     }
     let number = |word: &str| word.parse::<i64>().map_or(Value::Null, Value::from);
     let rows = output.stdout.lines().map(|line| line.split(' ').map(number).collect()).collect();
-    let columns = COUNTS.columns.iter().map(|&name| name.to_owned()).collect();
-    Ok(Answer::ResultTable(ResultTable { columns, rows }))
+    Ok(Answer::ResultTable(COUNTS.table(rows)))
 }

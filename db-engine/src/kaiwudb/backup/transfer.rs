@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::catalog::{PUBLIC, SCRATCH_TABLE};
 use super::sql::{qualify, quote};
+use crate::backup::fingerprint::fnv1a;
 use crate::backup::{DatabaseDefinition, Definitions, ExportUnit, Instruction, TableShape};
 use crate::statement::Statement;
 use crate::topology::{MemberState, Topology};
@@ -23,8 +24,7 @@ const EXPORT_THREADS: u32 = 2;
 
 /// Derives a directory from an untrusted name, with FNV-1a. Restores of existing backups depend on the result.
 fn directory(name: &str) -> String {
-    let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    format!("{:016x}", name.bytes().fold(0xcbf2_9ce4_8422_2325, mix))
+    format!("{:016x}", fnv1a(name.bytes()))
 }
 
 fn check_directories<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), String> {
@@ -44,10 +44,10 @@ pub(super) fn units(
         member.state == MemberState::Running && !topology.compute_members.contains(*address)
     });
     let mut members = members.map(|(address, _)| address).cycle();
-    check_directories(definitions.databases.iter().map(|it| &it.name))?;
-    let databases = definitions.databases.iter().filter(|it| !it.tables.is_empty());
+    check_directories(definitions.databases.iter().map(|database| &database.name))?;
+    let databases = definitions.databases.iter().filter(|database| !database.tables.is_empty());
     let unit = |database: &DatabaseDefinition| {
-        check_directories(database.tables.iter().map(|it| &it.name))?;
+        check_directories(database.tables.iter().map(|table| &table.name))?;
         Ok(ExportUnit {
             member: members.next().ok_or("no storage node is running")?.clone(),
             directory: directory(&database.name),
@@ -67,7 +67,7 @@ fn url(member_id: i64, path: &str) -> String {
 }
 
 fn column_list(table: &TableShape) -> String {
-    table.columns.iter().map(|it| quote(&it.name)).collect::<Vec<_>>().join(", ")
+    table.columns.iter().map(|column| quote(&column.name)).collect::<Vec<_>>().join(", ")
 }
 
 fn run(text: String) -> Instruction {
@@ -127,7 +127,7 @@ pub(super) fn import(
         // (`import_processor.go`), and takes the table offline. `CREATE TABLE AS` copies only the types (`sql/create_table.go`).
         let aliases = table.columns.iter().enumerate();
         let aliases: Vec<String> =
-            aliases.map(|(at, it)| format!("{} AS c{at}", quote(&it.name))).collect();
+            aliases.map(|(at, column)| format!("{} AS c{at}", quote(&column.name))).collect();
         vec![
             format!("DROP TABLE IF EXISTS {scratch}"),
             format!("CREATE TABLE {scratch} AS SELECT {} FROM {name} LIMIT 0", aliases.join(", ")),

@@ -2,21 +2,11 @@
 
 use super::statements::trimmed_text;
 use super::{JOIN_MS, KaiwudbSim};
-use crate::cluster::KaiwudbVariant;
 use crate::engine::Topology;
 use crate::kaiwudb::compute::LOCALITY;
 use crate::placement::replica_map::{Load, LoadError};
 use crate::process::{DatabaseProcess, Simulation};
 use crate::statement::{Answer, Statement};
-
-impl KaiwudbSim {
-    pub(crate) fn from_first_process(
-        first: &DatabaseProcess,
-        (branch, id): (KaiwudbVariant, &str),
-    ) -> Self {
-        Self::new(branch, id, &first.version())
-    }
-}
 
 impl Simulation for KaiwudbSim {
     fn adopt_topology(&mut self, observed: &Topology, now_ms: u64) {
@@ -65,8 +55,8 @@ impl Simulation for KaiwudbSim {
         self.admit_waiting(now_ms);
     }
 
-    fn answer(&mut self, asked: &str, statement: &Statement, now_ms: u64) -> Option<Answer> {
-        self.reply(asked, trimmed_text(statement), now_ms)
+    fn answer(&mut self, recipient: &str, statement: &Statement, now_ms: u64) -> Option<Answer> {
+        self.reply(recipient, trimmed_text(statement), now_ms)
     }
 
     fn load(&mut self, load: Load) -> Result<(), LoadError> {

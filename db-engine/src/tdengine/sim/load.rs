@@ -45,15 +45,15 @@ impl TdengineSim {
             return Err(LoadError::HasData);
         }
         let placed = |replicas| {
-            let placed = cluster.place_vgroups((load.groups, replicas), LATER_MS).ok()?;
+            let placed = cluster.place_vgroups(load.groups, replicas, LATER_MS).ok()?;
             Some((replicas, placed))
         };
         let found = replicas.iter().copied().find_map(placed).filter(|_| load.databases > 0);
         let (replicas, placed) = found.ok_or(LoadError::NoCapacity)?;
         let created_ms = cluster.bootstrapped_ms;
-        let databases = (0..load.databases).map(|it| {
+        let databases = (0..load.databases).map(|index| {
             (
-                name(it),
+                name(index),
                 TdengineDatabase {
                     created_ms,
                     replicas,

@@ -1,10 +1,10 @@
 //! The query results of a simulated cluster, with the recorded columns, order and JSON types.
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::TdengineBootstrap;
 use super::cluster::{TdengineCluster, TdengineDatabase};
-use super::timestamps::format_timestamp;
 use super::vgroups::Vgroup;
 use crate::statement::ResultTable;
 use crate::tdengine::globals;
@@ -22,8 +22,7 @@ pub(super) fn table(
 ) -> Option<ResultTable> {
     let upper = text.split_whitespace().collect::<Vec<_>>().join(" ").to_uppercase();
     let (show, rows) = find(&upper)?;
-    let columns = show.columns.iter().map(|&column| column.to_owned()).collect();
-    Some(ResultTable { columns, rows: rows(bootstrap, cluster, now_ms) })
+    Some(show.table(rows(bootstrap, cluster, now_ms)))
 }
 
 fn find(upper: &str) -> Option<(QuerySpec, TdengineRowsFn)> {
@@ -133,11 +132,12 @@ fn databases(_: &TdengineBootstrap, cluster: &TdengineCluster, _: u64) -> Vec<Td
         }
         row
     });
-    let others = cluster.databases.iter().map(|(name, it)| database(cluster, name, *it));
+    let others =
+        cluster.databases.iter().map(|(name, database)| database_row(cluster, name, *database));
     system.into_iter().chain(others).collect()
 }
 
-fn database(cluster: &TdengineCluster, name: &str, it: TdengineDatabase) -> TdengineRow {
+fn database_row(cluster: &TdengineCluster, name: &str, database: TdengineDatabase) -> TdengineRow {
     let in_database = |vgroup: &&Vgroup| vgroup.database == name;
     let vgroups = cluster.vgroups.values().filter(in_database);
     let is_new = |transaction: &super::transactions::Transaction| {
@@ -152,13 +152,13 @@ fn database(cluster: &TdengineCluster, name: &str, it: TdengineDatabase) -> Tden
     };
     let head = json!([
         name,
-        format_timestamp(it.created_ms),
+        format_timestamp(database.created_ms),
         vgroups.count(),
         0,
-        it.replicas,
+        database.replicas,
         "on",
         "10d",
-        format!("{0}d,{0}d,{0}d", it.keep_days),
+        format!("{0}d,{0}d,{0}d", database.keep_days),
         256,
         4,
         256,
@@ -173,8 +173,8 @@ fn database(cluster: &TdengineCluster, name: &str, it: TdengineDatabase) -> Tden
         false,
         "none",
         1,
-        it.wal.level,
-        it.wal.fsync_period_ms,
+        database.wal.level,
+        database.wal.fsync_period_ms,
         3600,
         0,
         2,
@@ -287,7 +287,17 @@ fn variables(_: &TdengineBootstrap, cluster: &TdengineCluster, _: u64) -> Vec<Td
     let mut all = globals::defaults();
     all.extend(cluster.settings.clone());
     let row = |(name, value): (&String, &String)| {
-        [name.as_str(), value, "server", "global", ""].map(|it| json!(it)).into()
+        [name.as_str(), value, "server", "global", ""].map(|text| json!(text)).into()
     };
     all.iter().map(row).collect()
+}
+
+/// The start of simulated time, 2026-01-01, in Unix milliseconds. Not 1970, which TDengine uses to mean "never".
+const EPOCH_MS: i64 = 1_767_225_600_000;
+
+/// Formats a simulated time as a `TIMESTAMP` of TDengine's REST API, for example `2026-01-01T00:00:00.000Z`.
+fn format_timestamp(ms: u64) -> String {
+    let since_1970 = i64::try_from(ms).ok().and_then(|ms| ms.checked_add(EPOCH_MS));
+    let timestamp = since_1970.and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    format!("{:.3}", timestamp.unwrap_or(Timestamp::MAX))
 }

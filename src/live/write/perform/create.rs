@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-use super::attempts::{MAX_ATTEMPTS, retries_exhausted};
 use crate::desired::members::password::generated_for;
 use crate::k8s::fields::changed_fields;
 use crate::k8s::object::{
@@ -13,6 +12,7 @@ use crate::k8s::object::{
 use crate::live::client::errors::ApiError;
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::read::listing::live_object;
+use crate::live::write::attempts::{MAX_ATTEMPTS, retries_exhausted};
 use crate::live::write::certificates::with_certificates;
 use crate::live::write::ownership::{KeptFields, migrate_ownership};
 use crate::live::write::password::with_password;
@@ -30,10 +30,11 @@ pub(super) async fn create_object(
     let operation = format!("creating {object}");
     let attributes = request_attributes("create", object.kind, object.namespace.as_deref());
     let sent = match generated_for(manifest) {
-        Some(user) => with_password(manifest, user).map(Cow::Owned),
-        None => with_certificates(object, manifest, None),
+        Some(user) => with_password(manifest, user)
+            .map(Cow::Owned)
+            .map_err(|error| WriteError::Denied(error.to_string()))?,
+        None => with_certificates(object, manifest, None)?,
     };
-    let sent = sent.map_err(WriteError::Denied)?;
     let mut last_error: Option<ApiError> = None;
     for attempt in 0..MAX_ATTEMPTS {
         let error = match (send(api, object, &sent).await, &last_error) {

@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use super::attempts::{MAX_ATTEMPTS, retries_exhausted};
 use crate::k8s::object::{Labels, ObjectKey};
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::exec::exec;
+use crate::live::write::attempts::{MAX_ATTEMPTS, retries_exhausted};
 use crate::live::write::requests::{GracePeriod, delete};
 use crate::plan::actions::job;
 use crate::plan::step::ForeignShutdown;
@@ -55,14 +55,15 @@ pub(crate) async fn remove(
 /// Deletes a pod that another tool created, and then signals its database process directly.
 pub(super) async fn stop_foreign_pod(
     api: &ApiClient,
-    (pod, uid): (&ObjectKey, &str),
+    pod: &ObjectKey,
+    uid: &str,
     shutdown: &ForeignShutdown,
 ) -> Result<(), WriteError> {
     remove(api, pod, uid, GracePeriod::Seconds(shutdown.grace_seconds)).await?;
     if let Some(container) = &shutdown.container {
         // The command fails if the container has already stopped, or stops with it. The pod's deletion is the result in any case.
         let command = ["/bin/sh", "-c", "kill -TERM -1"].map(str::to_owned);
-        drop(exec(api, (pod, uid), container, &command).await);
+        let _ = exec(api, pod, uid, container, &command).await;
     }
     Ok(())
 }
