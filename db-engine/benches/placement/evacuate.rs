@@ -64,10 +64,10 @@ pub(super) fn report() {
 fn print_row(name: &str, layout: &Layout, zones: u32, (ms, mb, moves): &Measurement) {
     let verdict = score_moves(layout, apart(zones), moves);
     let held = layout.bytes_per_member();
-    let draining = rivals::members_with_duty(layout, MoveRole::Draining);
-    let lower_bound: u64 = draining.iter().map(|it| held[*it as usize]).sum();
+    let draining = rivals::members_with_role(layout, MoveRole::Draining);
+    let lower_bound: u64 = draining.iter().map(|member| held[*member as usize]).sum();
     let sizes = layout.all_bytes();
-    let is_equal = sizes.iter().all(|it| *it == sizes[0]);
+    let is_equal = sizes.iter().all(|size| *size == sizes[0]);
     let spread = if is_equal { verdict.spread.to_string() } else { "—".to_owned() };
     println!(
         "  {name:<26} {ms:>8.0} {mb:>8.0} {:>10.5} {:>9.5} {:>9.5} {spread:>8} {:>6}",

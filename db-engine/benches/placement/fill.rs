@@ -82,5 +82,5 @@ fn print_row(algorithm: &mut Algorithm, layout: &Layout, apart: Separation, scen
 
 fn tsinfra(layout: &Layout, apart: Separation) -> Result<Vec<ReplicaMove>, SolveError> {
     let found = fill(layout, PlacementGoal { separation: apart, tolerance: TOLERANCE });
-    found.map(|it| it.moves).map_err(|why| SolveError::NoSolution(why.to_string()))
+    found.map(|outcome| outcome.moves).map_err(|why| SolveError::NoSolution(why.to_string()))
 }

@@ -49,7 +49,7 @@ impl Instance {
             let zone = ((first + at as u64) % u64::from(self.zones)) as usize;
             // The last members of a round may all hold this group already, hence the fallback below.
             let member = (0..8).find_map(|_| {
-                let round = (0..self.old).filter(|it| (it % self.zones) as usize == zone);
+                let round = (0..self.old).filter(|member| (member % self.zones) as usize == zone);
                 let member = random.draw(&mut left[zone], || round.collect());
                 let is_new = !holders[..at].contains(&member);
                 if !is_new {
@@ -58,8 +58,8 @@ impl Instance {
                 is_new.then_some(member)
             });
             holders[at] = member.unwrap_or_else(|| {
-                let in_zone = (0..self.old).filter(|it| (it % self.zones) as usize == zone);
-                let mut free = in_zone.filter(|it| !holders[..at].contains(it));
+                let in_zone = (0..self.old).filter(|member| (member % self.zones) as usize == zone);
+                let mut free = in_zone.filter(|member| !holders[..at].contains(member));
                 free.next().expect("more members than replicas")
             });
         }

@@ -16,9 +16,10 @@ const SECTIONS: [Section; 3] =
 
 fn main() {
     // Cargo itself passes `--bench`.
-    let named: Vec<String> = std::env::args().skip(1).filter(|it| !it.starts_with('-')).collect();
+    let named: Vec<String> =
+        std::env::args().skip(1).filter(|argument| !argument.starts_with('-')).collect();
     for (name, report) in SECTIONS {
-        if named.is_empty() || named.iter().any(|it| it == name) {
+        if named.is_empty() || named.iter().any(|section| section == name) {
             report();
         }
     }

@@ -22,7 +22,7 @@ pub(crate) fn peak_memory_mb() -> f64 {
 
 fn cpu_nanos() -> f64 {
     let all = std::fs::read_to_string("/proc/self/schedstat").unwrap_or_default();
-    all.split_whitespace().next().and_then(|it| it.parse().ok()).unwrap_or(0.0)
+    all.split_whitespace().next().and_then(|nanos| nanos.parse().ok()).unwrap_or(0.0)
 }
 
 /// A deterministic generator (splitmix64; Steele, Lea and Flood 2014).

@@ -43,7 +43,7 @@ pub fn evacuate(layout: &Layout, goal: PlacementGoal) -> Result<PlacementOutcome
     let rule = SeparationRule::for_moves(layout, goal.separation);
     let mut draft = PlacementDraft::new(layout);
     let limits = limits(&draft, goal.separation)?;
-    let (shares, levels) = &limits;
+    let (shares, quotas) = &limits;
     let unplaced = place_replicas(
         &mut draft,
         (&rule, goal.separation),
@@ -55,7 +55,7 @@ pub fn evacuate(layout: &Layout, goal: PlacementGoal) -> Result<PlacementOutcome
         let open = ChainSearch::new(&rule, shares).possible_targets(&mut draft, *replica);
         return Err(placement_error(&draft, &rule, shares, *replica, open));
     }
-    let certificate = Certificate::new(&draft, shares, levels.bound);
+    let certificate = Certificate::new(&draft, shares, quotas.bound);
     Ok(PlacementOutcome { moves: draft.moves(), certificate })
 }
 
@@ -91,7 +91,7 @@ pub fn evacuate_with_widest_separation(
         draft = PlacementDraft::new(layout);
         for one in found.moves {
             let mut replicas = layout.replicas(one.group);
-            let replica = replicas.find(|it| draft.origin(*it) == one.from);
+            let replica = replicas.find(|replica| draft.origin(*replica) == one.from);
             replica.into_iter().for_each(|replica| draft.assign(replica, one.to));
         }
     }
@@ -117,10 +117,11 @@ fn better_separated_target(
     let loses = |to: u32| {
         FailureDomain::ALL.map(|domain| {
             let domain_id = |member: u32| domain.id_for(layout.member(member));
-            let before: Vec<u32> = replicas.clone().map(|it| domain_id(draft.origin(it))).collect();
+            let before: Vec<u32> =
+                replicas.clone().map(|other| domain_id(draft.origin(other))).collect();
             let after = replicas
                 .clone()
-                .map(|it| domain_id(if it == replica { to } else { draft.planned[it] }));
+                .map(|other| domain_id(if other == replica { to } else { draft.planned[other] }));
             loses_separation(&before, &after.collect::<Vec<u32>>())
         })
     };
@@ -131,7 +132,7 @@ fn better_separated_target(
     let held = |to: &u32| draft.held[*to as usize];
     let accepts = |to: &u32| {
         layout.member(*to).move_role == MoveRole::Balanced
-            && !replicas.clone().any(|it| draft.planned[it] == *to)
+            && !replicas.clone().any(|other| draft.planned[other] == *to)
             && held(to).saturating_add(draft.bytes(replica)) <= shares.hi[*to as usize]
     };
     let best =
@@ -148,27 +149,27 @@ fn limits(
     let shares = shares.map_err(|CapacityShortfall { needed, available }| {
         EvacuationError::Capacity { needed, available }
     })?;
-    let levels = TransferQuotas::new(&draft.held, &shares, 1);
-    Ok((shares, levels))
+    let quotas = TransferQuotas::new(&draft.held, &shares, 1);
+    Ok((shares, quotas))
 }
 
 /// Assigns target members to replicas. Returns the unplaced replicas, and stops at the first one unless `keep_going` is set.
 fn place_replicas(
     draft: &mut PlacementDraft<'_>,
     (rule, separation): (&SeparationRule, Separation),
-    (shares, levels): &(Shares, TransferQuotas),
+    (shares, quotas): &(Shares, TransferQuotas),
     mut replicas: Vec<usize>,
     keep_going: bool,
 ) -> Vec<usize> {
     // Members with zero weight are tried last.
     let mut targets = [true, false].map(|has_weight| {
-        let deficit = deficits(draft, levels, has_weight);
+        let deficit = deficits(draft, quotas, has_weight);
         TargetQueue::new(draft, rule, separation, &deficit, &shares.hi)
     });
     let (mut chains, mut unplaced) = (ChainSearch::new(rule, shares), Vec::new());
     for at in 0..replicas.len() {
         let replica = replicas[at];
-        let moves = match targets.iter().find_map(|it| it.best_target(draft, replica)) {
+        let moves = match targets.iter().find_map(|queue| queue.best_target(draft, replica)) {
             Some(to) => Some(vec![(replica, draft.planned[replica], to)]),
             None if unplaced.len() < FAILED_SEARCHES_MAX => {
                 chains.place_by_displacing(draft, replica)
@@ -204,7 +205,7 @@ fn departing_replicas(layout: &Layout) -> Vec<usize> {
         layout.member(layout.all_holders()[*replica]).move_role == MoveRole::Draining
     };
     let mut all: Vec<usize> = (0..layout.replica_count()).filter(is_departing).collect();
-    all.sort_unstable_by_key(|it| (Reverse(layout.all_bytes()[*it]), *it));
+    all.sort_unstable_by_key(|replica| (Reverse(layout.all_bytes()[*replica]), *replica));
     all
 }
 
@@ -212,11 +213,11 @@ fn departing_replicas(layout: &Layout) -> Vec<usize> {
 /// members with positive or with zero weight; unselected members get `None`.
 fn deficits(
     draft: &PlacementDraft<'_>,
-    levels: &TransferQuotas,
+    quotas: &TransferQuotas,
     has_weight: bool,
 ) -> Vec<Option<i128>> {
     let deficit = |(level, held): (&u64, &u64)| i128::from(*level) - i128::from(*held);
-    let deficits = levels.level.iter().zip(&draft.held).map(deficit);
+    let deficits = quotas.level.iter().zip(&draft.held).map(deficit);
     let is_selected = draft.layout.members().iter().map(|member| (member.weight > 0) == has_weight);
     deficits.zip(is_selected).map(|(deficit, is_selected)| is_selected.then_some(deficit)).collect()
 }
@@ -230,13 +231,16 @@ fn placement_error(
     full: Vec<u32>,
 ) -> EvacuationError {
     let (group, from) = (draft.layout.group_of(replica), draft.origin(replica));
-    let others =
-        draft.layout.member_indexes().filter(|it| *it != from && full.binary_search(it).is_err());
+    let others = draft
+        .layout
+        .member_indexes()
+        .filter(|member| *member != from && full.binary_search(member).is_err());
     let mut conflicts = ConflictCounts::default();
     others
-        .filter_map(|it| draft.conflict(rule, replica, it))
+        .filter_map(|member| draft.conflict(rule, replica, member))
         .for_each(|conflict| conflicts.count(conflict));
-    let room = |it: &u32| shares.hi[*it as usize].saturating_sub(draft.held[*it as usize]);
+    let room =
+        |member: &u32| shares.hi[*member as usize].saturating_sub(draft.held[*member as usize]);
     let max_free = full.iter().map(room).max().unwrap_or(0);
     if full.is_empty() {
         EvacuationError::NoValidTarget { group, from, conflicts }

@@ -89,9 +89,9 @@ impl<'a> MoveExplainer<'a> {
     /// Prepares to explain `moves`, which must be complete because one move can be the reason for another. `layout` is the state
     /// before the moves; for a rebalance, pass the result of [`Layout::with_uniform_sizes`], if any. Time: sorting the members
     /// and moves, plus one pass over the replicas.
-    pub fn new(layout: &'a Layout, wanted: PlacementGoal, moves: &[ReplicaMove]) -> Self {
+    pub fn new(layout: &'a Layout, goal: PlacementGoal, moves: &[ReplicaMove]) -> Self {
         let held = layout.bytes_per_member();
-        let shares = Shares::new(layout, &held, wanted.separation, wanted.tolerance).ok();
+        let shares = Shares::new(layout, &held, goal.separation, goal.tolerance).ok();
         let mut after = layout.clone();
         after.apply_moves(moves);
         let exchanges = Exchanges::new(moves);
@@ -99,7 +99,7 @@ impl<'a> MoveExplainer<'a> {
         exchanges.targets().for_each(|member| is_receiving[member as usize] = true);
         let mut explainer = Self {
             layout,
-            rule: SeparationRule::for_moves(layout, wanted.separation),
+            rule: SeparationRule::for_moves(layout, goal.separation),
             held,
             shares,
             exchanges,
@@ -116,7 +116,7 @@ impl<'a> MoveExplainer<'a> {
     /// moving replica, or over all members if hosts or zones are separated.
     pub fn explain(&self, one: ReplicaMove) -> MoveReason {
         let [opposite, to_source, from_target] = self.exchanges.for_move(one);
-        if let Some(larger) = opposite.filter(|it| outweighs(*it, one)) {
+        if let Some(larger) = opposite.filter(|opposite| outweighs(*opposite, one)) {
             let skipped = SkippedMembers::default();
             return MoveReason { subject: one, opposite, skipped, ..self.explain(larger) };
         }
@@ -173,25 +173,25 @@ impl<'a> MoveExplainer<'a> {
     fn skipped(&self, one: ReplicaMove) -> SkippedMembers {
         let fill = self.fill(one.to);
         let fewer = |of: &[u64]| of.partition_point(|other| *other < fill);
-        let is_emptier = |it: &u32| {
-            let takes = self.layout.member(*it).move_role == MoveRole::Balanced;
-            takes && *it != one.from && self.fill(*it) < fill
+        let is_emptier = |member: &u32| {
+            let takes = self.layout.member(*member).move_role == MoveRole::Balanced;
+            takes && *member != one.from && self.fill(*member) < fill
         };
         let mut skipped = SkippedMembers::default();
         skipped.barred.closed = fewer(&self.fill_levels.closed);
         if self.rule.separates_hosts() {
             let at = self.layout.all_holders();
-            let replica = self.layout.replicas(one.group).find(|it| at[*it] == one.from);
+            let replica = self.layout.replicas(one.group).find(|replica| at[*replica] == one.from);
             for member in self.layout.member_indexes().filter(is_emptier) {
-                let bar = replica.and_then(|replica| {
+                let conflict = replica.and_then(|replica| {
                     self.rule.conflict(self.layout, &self.at, one.group, replica, member)
                 });
-                self.count(one, member, bar, &mut skipped);
+                self.count(one, member, conflict, &mut skipped);
             }
             return skipped;
         }
         let holders = self.layout.holders(one.group).iter().copied();
-        let future_holders = self.exchanges.group_moves(one.group).iter().map(|it| it.to);
+        let future_holders = self.exchanges.group_moves(one.group).iter().map(|other| other.to);
         let holders: BTreeSet<u32> = holders.chain(future_holders).collect();
         (skipped.receiving, skipped.idle) =
             (fewer(&self.fill_levels.receiving), fewer(&self.fill_levels.idle));
@@ -212,7 +212,7 @@ impl<'a> MoveExplainer<'a> {
             .fill_levels
             .low_on_space
             .iter()
-            .filter(|it| is_emptier(it) && !holders.contains(it))
+            .filter(|member| is_emptier(member) && !holders.contains(member))
         {
             self.count(one, *member, None, &mut skipped);
         }
@@ -223,11 +223,11 @@ impl<'a> MoveExplainer<'a> {
         &self,
         one: ReplicaMove,
         member: u32,
-        bar: Option<TargetConflict>,
+        conflict: Option<TargetConflict>,
         skipped: &mut SkippedMembers,
     ) {
-        match bar {
-            Some(bar) => skipped.barred.count(bar),
+        match conflict {
+            Some(conflict) => skipped.barred.count(conflict),
             None if !self.has_space(member, one.bytes) => skipped.full += 1,
             None if self.is_receiving[member as usize] => skipped.receiving += 1,
             None => skipped.idle += 1,

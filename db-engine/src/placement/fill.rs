@@ -53,8 +53,8 @@ pub fn fill(
     layout: &Layout,
     goal: PlacementGoal,
 ) -> Result<PlacementOutcome, InsufficientCapacity> {
-    let one_sized = layout.with_uniform_sizes();
-    let layout = one_sized.as_ref().unwrap_or(layout);
+    let uniform = layout.with_uniform_sizes();
+    let layout = uniform.as_ref().unwrap_or(layout);
     let limits = FillLimits::new(layout, goal)?;
     let (mut draft, mut proof) = fill_once(layout, goal, &limits);
     if limits.shares.total_violation(&draft.held) > 0 || !FillLimits::are_stable(layout) {
@@ -65,8 +65,8 @@ pub fn fill(
             proof = Optimality::BoundOnly;
         }
     }
-    let certificate = Certificate::new(&draft, &limits.shares, limits.levels.bound);
-    let bound = limits.levels.bound;
+    let certificate = Certificate::new(&draft, &limits.shares, limits.quotas.bound);
+    let bound = limits.quotas.bound;
     let obstacle = BalanceObstacle::find(&draft, &limits.rule, &limits.shares, (bound, proof));
     let certificate = Certificate { proof, obstacle, ..certificate };
     Ok(PlacementOutcome { moves: draft.moves(), certificate })
@@ -76,7 +76,7 @@ pub fn fill(
 struct FillLimits {
     rule: SeparationRule,
     shares: Shares,
-    levels: TransferQuotas,
+    quotas: TransferQuotas,
 }
 
 impl FillLimits {
@@ -86,8 +86,8 @@ impl FillLimits {
         let shares = shares.map_err(|CapacityShortfall { needed, available }| {
             InsufficientCapacity { needed, available }
         })?;
-        let levels = TransferQuotas::new(&held, &shares, layout.size_gcd());
-        Ok(Self { rule: SeparationRule::for_moves(layout, goal.separation), shares, levels })
+        let quotas = TransferQuotas::new(&held, &shares, layout.size_gcd());
+        Ok(Self { rule: SeparationRule::for_moves(layout, goal.separation), shares, quotas })
     }
 
     /// True if moves cannot change any member's size limits. A read-only member's limits change: its share shrinks as it sends.
@@ -102,16 +102,16 @@ fn fill_once<'a>(
     goal: PlacementGoal,
     limits: &FillLimits,
 ) -> (PlacementDraft<'a>, Optimality) {
-    let FillLimits { rule, shares, levels } = limits;
+    let FillLimits { rule, shares, quotas } = limits;
     let mut draft = PlacementDraft::new(layout);
-    if levels.bound == 0 {
+    if quotas.bound == 0 {
         return (draft, Optimality::Optimal);
     }
     let before = shares.total_violation(&draft.held);
     let may_give = |member: u32| layout.member(member).move_role != MoveRole::Frozen;
     let residents = ReplicaIndex::new(layout, may_give);
     let mut arrived = vec![Vec::new(); layout.members().len()];
-    shed_and_pack(&mut draft, rule, goal.separation, shares, levels, &residents, &mut arrived);
+    shed_and_pack(&mut draft, rule, goal.separation, shares, quotas, &residents, &mut arrived);
     PackingRepair {
         rule,
         shares,
@@ -122,8 +122,8 @@ fn fill_once<'a>(
     .run(&mut draft, &mut arrived);
     let is_balanced = |draft: &PlacementDraft<'_>| shares.total_violation(&draft.held) == 0;
     let proof = if layout.replica_count() <= MAX_REPLICAS {
-        search(&mut draft, rule, shares, levels.bound)
-    } else if is_balanced(&draft) && draft.moved == levels.bound {
+        search(&mut draft, rule, shares, quotas.bound)
+    } else if is_balanced(&draft) && draft.moved == quotas.bound {
         Optimality::Optimal
     } else if !is_balanced(&draft) && is_ruled_out(layout, shares) {
         Optimality::Impossible
@@ -185,30 +185,33 @@ fn shed_and_pack(
     rule: &SeparationRule,
     separation: Separation,
     shares: &Shares,
-    levels: &TransferQuotas,
+    quotas: &TransferQuotas,
     residents: &ReplicaIndex,
     arrived: &mut [Vec<u32>],
 ) {
     let mut shed_replicas: Vec<u32> = Vec::new();
-    let mut ways = TargetAvailability::new(draft, rule, levels);
-    for world in &shares.partitions {
+    let mut availability = TargetAvailability::new(draft, rule, quotas);
+    for partition in &shares.partitions {
         // If no replica was small enough, the remainder carries over to the next member.
         let mut over = 0;
-        for member in world.iter().filter(|member| levels.send[**member as usize] > 0) {
+        for member in partition.iter().filter(|member| quotas.send[**member as usize] > 0) {
             let (here, index) = (residents.on(*member), *member as usize);
             let least = shares.excess(index, draft.held[index]);
             let most = draft.held[index].saturating_sub(shares.lo[index]);
-            let give = levels.send[index].saturating_add(over).min(most);
-            let chosen = shed(draft, here, (give, least), |it| ways.has_target(draft, it));
+            let give = quotas.send[index].saturating_add(over).min(most);
+            let chosen =
+                shed(draft, here, (give, least), |replica| availability.has_target(draft, replica));
             let bytes: u64 = chosen.iter().map(|at| draft.bytes(here[*at] as usize)).sum();
-            over = levels.send[index].saturating_add(over).saturating_sub(bytes);
+            over = quotas.send[index].saturating_add(over).saturating_sub(bytes);
             shed_replicas.extend(chosen.iter().map(|at| here[*at]));
-            chosen.iter().for_each(|at| ways.select(draft, here[*at]));
+            chosen.iter().for_each(|at| availability.select(draft, here[*at]));
         }
     }
-    shed_replicas.sort_unstable_by_key(|it| (std::cmp::Reverse(draft.bytes(*it as usize)), *it));
+    shed_replicas.sort_unstable_by_key(|replica| {
+        (std::cmp::Reverse(draft.bytes(*replica as usize)), *replica)
+    });
     let deficit: Vec<Option<i128>> =
-        levels.receive.iter().map(|take| (*take > 0).then_some(i128::from(*take))).collect();
+        quotas.receive.iter().map(|take| (*take > 0).then_some(i128::from(*take))).collect();
     let mut targets = TargetQueue::new(draft, rule, separation, &deficit, &shares.hi);
     for replica in shed_replicas {
         let replica = replica as usize;

@@ -88,22 +88,24 @@ pub enum NeverBalanced {
 }
 
 /// Forecasts the effect of new partitions and expiry on each member's load.
-pub fn forecast(members: &[ForecastMember], flow: &WriteLoad) -> BalanceForecast {
-    let initial = match InitialState::new(members, flow) {
+pub fn forecast(members: &[ForecastMember], load: &WriteLoad) -> BalanceForecast {
+    let initial = match InitialState::new(members, load) {
         Ok(initial) => initial,
         Err(reason) => {
             let (rows, balanced_seconds) = (Vec::new(), None);
             return BalanceForecast { rows, balanced_after: Err(reason), balanced_seconds };
         }
     };
-    let balanced_after = initial.balanced_after(flow.tolerance);
+    let balanced_after = initial.balanced_after(load.tolerance);
     let max_index = ROWS_MAX as u64 - 1;
-    let end = balanced_after.unwrap_or_else(|_| flow.kept.map_or(max_index, |it| it.max(1).into()));
+    let end =
+        balanced_after.unwrap_or_else(|_| load.kept.map_or(max_index, |kept| kept.max(1).into()));
     let last = end.min(max_index);
     let partitions_at = |at: u64| u128::from(end) * u128::from(at) / u128::from(last.max(1));
     let rows =
         (0..=last).map(|at| initial.row(u64::try_from(partitions_at(at)).unwrap_or(end))).collect();
-    let balanced_seconds = balanced_after.ok().and_then(|it| it.checked_mul(flow.interval));
+    let balanced_seconds =
+        balanced_after.ok().and_then(|partitions| partitions.checked_mul(load.interval));
     BalanceForecast { rows, balanced_after, balanced_seconds }
 }
 
@@ -127,9 +129,9 @@ struct InitialState<'a> {
 }
 
 impl<'a> InitialState<'a> {
-    fn new(members: &'a [ForecastMember], flow: &WriteLoad) -> Result<Self, NeverBalanced> {
-        let all: u128 = members.iter().map(|it| u128::from(it.bytes)).sum();
-        if all > u128::from(MAX_VALUE) || flow.partition_bytes > MAX_VALUE {
+    fn new(members: &'a [ForecastMember], load: &WriteLoad) -> Result<Self, NeverBalanced> {
+        let all: u128 = members.iter().map(|member| u128::from(member.bytes)).sum();
+        if all > u128::from(MAX_VALUE) || load.partition_bytes > MAX_VALUE {
             return Err(NeverBalanced::TooMuchData);
         }
         let weights = weights(members);
@@ -137,23 +139,24 @@ impl<'a> InitialState<'a> {
         if total_weight == 0 {
             return Err(NeverBalanced::NoTargets);
         }
-        let accepting = || members.iter().filter(|it| it.weight > 0);
-        let held = accepting().map(|it| u128::from(it.bytes)).sum();
+        let accepting = || members.iter().filter(|member| member.weight > 0);
+        let held = accepting().map(|member| u128::from(member.bytes)).sum();
         let (mut above, mut below) = (None, None);
         for (member, weight) in members.iter().zip(weights).filter(|(_, weight)| *weight > 0) {
             let (has, due) = (u128::from(member.bytes) * total_weight, held * weight);
             let here = ShareDeviation { bytes: has.abs_diff(due), weight };
             let furthest = if has > due { &mut above } else { &mut below };
-            let is_further = |it: ShareDeviation| {
-                cmp_products((here.bytes, it.weight), (it.bytes, here.weight)) == Ordering::Greater
+            let is_further = |other: ShareDeviation| {
+                cmp_products((here.bytes, other.weight), (other.bytes, here.weight))
+                    == Ordering::Greater
             };
             if here.bytes > 0 && furthest.is_none_or(is_further) {
                 *furthest = Some(here);
             }
         }
-        let kept = flow.kept.map(|it| u64::from(it.max(1)));
+        let kept = load.kept.map(|kept| u64::from(kept.max(1)));
         let (partition, partition_shares) =
-            (u128::from(flow.partition_bytes), divide_by_weight(members, flow.partition_bytes));
+            (u128::from(load.partition_bytes), divide_by_weight(members, load.partition_bytes));
         Ok(Self { members, kept, partition, partition_shares, held, above, below })
     }
 
@@ -161,7 +164,9 @@ impl<'a> InitialState<'a> {
     fn balanced_after(&self, tolerance: u32) -> Result<u64, NeverBalanced> {
         let is_balanced = |partitions: u64| {
             let deviation = [self.above, self.below].into_iter().flatten();
-            deviation.into_iter().all(|it| self.is_within(it, partitions, tolerance.into()))
+            deviation
+                .into_iter()
+                .all(|deviation| self.is_within(deviation, partitions, tolerance.into()))
         };
         if is_balanced(0) {
             return Ok(0);
@@ -221,8 +226,9 @@ impl<'a> InitialState<'a> {
             bytes += holds;
             new += if member.is_new { holds } else { 0 };
         }
-        let share =
-            new.checked_mul(1000).map_or(new / (bytes / 1000).max(1), |it| it / bytes.max(1));
+        let share = new
+            .checked_mul(1000)
+            .map_or(new / (bytes / 1000).max(1), |scaled| scaled / bytes.max(1));
         let below = self.thousandths(self.below, partitions);
         ForecastRow {
             partitions,
@@ -244,14 +250,17 @@ impl<'a> InitialState<'a> {
 
 /// The members' weights, scaled down if their sum exceeds [`MAX_VALUE`]. A positive weight stays positive.
 fn weights(members: &[ForecastMember]) -> Vec<u128> {
-    let all: u128 = members.iter().map(|it| u128::from(it.weight)).sum();
+    let all: u128 = members.iter().map(|member| u128::from(member.weight)).sum();
     let shift = (0..u128::BITS).find(|shift| all >> shift <= u128::from(MAX_VALUE)).unwrap_or(0);
-    members.iter().map(|it| (u128::from(it.weight) >> shift).max(it.weight.min(1).into())).collect()
+    members
+        .iter()
+        .map(|member| (u128::from(member.weight) >> shift).max(member.weight.min(1).into()))
+        .collect()
 }
 
 /// Divides `bytes` among the members by weight. The parts add up exactly.
 fn divide_by_weight(members: &[ForecastMember], bytes: u64) -> Vec<u64> {
-    let all: u128 = members.iter().map(|it| u128::from(it.weight)).sum();
+    let all: u128 = members.iter().map(|member| u128::from(member.weight)).sum();
     // Scale down large weights so that the product does not overflow.
     let shift = (u128::BITS - all.leading_zeros()).saturating_sub(64);
     let total_weight = (all >> shift).max(1);
@@ -273,7 +282,7 @@ fn cmp_products(one: (u128, u128), other: (u128, u128)) -> Ordering {
 
 /// The high and low halves of a 256-bit product.
 fn product(one: u128, other: u128) -> (u128, u128) {
-    let halves = |it: u128| (it >> 64, it & u128::from(u64::MAX));
+    let halves = |factor: u128| (factor >> 64, factor & u128::from(u64::MAX));
     let ((a, b), (c, d)) = (halves(one), halves(other));
     let (low, high) = (b * d, a * c);
     let (middle, carried) = (a * d).overflowing_add(b * c);

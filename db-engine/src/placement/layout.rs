@@ -119,7 +119,7 @@ pub struct Layout {
 
 /// Scales weights down so that arithmetic on them cannot overflow.
 fn scale_weights(mut members: Vec<LayoutMember>) -> Vec<LayoutMember> {
-    let sum: u128 = members.iter().map(|it| u128::from(it.weight)).sum();
+    let sum: u128 = members.iter().map(|member| u128::from(member.weight)).sum();
     let shift = (0..=64).find(|shift| sum >> shift <= MAX_TOTAL_WEIGHT).unwrap_or(64);
     for member in &mut members {
         member.weight = member.weight.checked_shr(shift).unwrap_or(0).max(member.weight.min(1));
@@ -179,9 +179,11 @@ impl Layout {
         let within_limit = |sum: Option<u64>| {
             sum.filter(|sum| *sum <= MAX_TOTAL).ok_or(InvalidGroup::TotalTooLarge { group: index })
         };
-        let bytes = replicas.iter().try_fold(self.total_bytes, |sum, it| sum.checked_add(it.bytes));
+        let bytes = replicas
+            .iter()
+            .try_fold(self.total_bytes, |sum, replica| sum.checked_add(replica.bytes));
         let served = group.load.checked_mul(replicas.len() as u64);
-        let served = served.and_then(|it| self.total_load.checked_add(it));
+        let served = served.and_then(|load| self.total_load.checked_add(load));
         let (total_bytes, total_load) = (within_limit(bytes)?, within_limit(served)?);
         let leader = match group.leader {
             None => NO_LEADER,
@@ -308,11 +310,11 @@ impl Layout {
     #[must_use]
     pub fn with_new_members(&self, members: u32) -> Self {
         let mut more = self.clone();
-        let taken: BTreeSet<u32> = self.members.iter().map(|it| it.host).collect();
+        let taken: BTreeSet<u32> = self.members.iter().map(|member| member.host).collect();
         let free = (0..=u32::MAX).filter(|host| !taken.contains(host));
-        let shares = || self.members.iter().filter(|it| it.move_role == MoveRole::Balanced);
-        let weight = shares().map(|it| it.weight).min().unwrap_or(1);
-        let zone = self.members.first().map_or(0, |it| it.zone);
+        let shares = || self.members.iter().filter(|member| member.move_role == MoveRole::Balanced);
+        let weight = shares().map(|member| member.weight).min().unwrap_or(1);
+        let zone = self.members.first().map_or(0, |member| member.zone);
         let new = |host| LayoutMember { zone, weight, ..LayoutMember::plain(host) };
         more.members.extend(free.take(members as usize).map(new));
         more
@@ -354,11 +356,12 @@ impl Layout {
         }
         let largest = |group| sizes(group).iter().copied().max().unwrap_or(0);
         let mean = |group| sizes(group).iter().sum::<u64>() / sizes(group).len().max(1) as u64;
-        let reserved_bytes =
-            self.reserved_group.map_or(0, |it| sizes(it).iter().copied().map(u128::from).sum());
+        let reserved_bytes = self
+            .reserved_group
+            .map_or(0, |group| sizes(group).iter().copied().map(u128::from).sum());
         let all = |size: &dyn Fn(u32) -> u64| {
             let groups = self.groups().filter(is_data);
-            groups.map(|it| u128::from(size(it)) * sizes(it).len() as u128).sum::<u128>()
+            groups.map(|group| u128::from(size(group)) * sizes(group).len() as u128).sum::<u128>()
                 + reserved_bytes
         };
         let exceeds_limit = all(&largest) > u128::from(MAX_TOTAL);

@@ -29,7 +29,8 @@ fn candidates(layout: &Layout, group: u32) -> Vec<usize> {
     let holders = || layout.holders(group).iter().copied();
     let with_roles = |roles: &[MoveRole]| {
         let matching = holders().filter(|member| roles.contains(&layout.member(*member).move_role));
-        Some(matching.map(|member| member as usize).collect::<Vec<_>>()).filter(|it| !it.is_empty())
+        Some(matching.map(|member| member as usize).collect::<Vec<_>>())
+            .filter(|members| !members.is_empty())
     };
     with_roles(&[MoveRole::Balanced, MoveRole::SourceOnly])
         .or_else(|| with_roles(&[MoveRole::Draining]))
@@ -55,7 +56,9 @@ struct LeaderAssignment {
 
 impl LeaderAssignment {
     fn add_group(&mut self, candidates: &[usize]) {
-        let Some(&leader) = candidates.iter().min_by_key(|it| self.counts[**it]) else { return };
+        let Some(&leader) = candidates.iter().min_by_key(|member| self.counts[**member]) else {
+            return;
+        };
         for member in candidates {
             self.eligible[*member].push(self.leaders.len());
         }
@@ -93,7 +96,7 @@ impl LeaderAssignment {
             self.cursors[member] = 0;
         }
         let mut queue: Vec<usize> =
-            members.iter().copied().filter(|it| self.levels[*it] == 0).collect();
+            members.iter().copied().filter(|member| self.levels[*member] == 0).collect();
         let mut next = 0;
         while let Some(&member) = queue.get(next) {
             next += 1;

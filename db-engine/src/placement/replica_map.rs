@@ -76,27 +76,33 @@ impl ReplicaMap {
         members: Vec<(String, MoveRole)>,
         reported: Vec<ReportedReplica>,
     ) -> Result<Self, InvalidGroup> {
-        let (names, duties): (Vec<String>, Vec<MoveRole>) = members.into_iter().unzip();
+        let (names, roles): (Vec<String>, Vec<MoveRole>) = members.into_iter().unzip();
         let indexes: BTreeMap<&str, u32> = names.iter().map(String::as_str).zip(0..).collect();
-        let plain = |(index, duty)| LayoutMember { move_role: duty, ..LayoutMember::plain(index) };
-        let mut layout = Layout::new((0..).zip(duties).map(plain).collect());
-        let mut databases: Vec<String> = reported.iter().map(|it| it.database.clone()).collect();
+        let plain = |(index, role)| LayoutMember { move_role: role, ..LayoutMember::plain(index) };
+        let mut layout = Layout::new((0..).zip(roles).map(plain).collect());
+        let mut databases: Vec<String> =
+            reported.iter().map(|replica| replica.database.clone()).collect();
         databases.sort();
         databases.dedup();
-        let has_sizes = reported.iter().any(|it| it.bytes.is_some_and(|bytes| bytes > 0));
+        let has_sizes = reported.iter().any(|replica| replica.bytes.is_some_and(|bytes| bytes > 0));
         let mut groups: BTreeMap<i64, Vec<ReportedReplica>> = BTreeMap::new();
         for one in reported {
             groups.entry(one.group).or_default().push(one);
         }
         layout.reserve(groups.len(), groups.values().map(Vec::len).sum());
         for group_replicas in groups.values() {
-            let index =
-                |it: &ReportedReplica| indexes.get(it.member.as_str()).copied().unwrap_or(u32::MAX);
-            let bytes = |it: &ReportedReplica| if has_sizes { it.bytes.unwrap_or(0) } else { 1 };
-            let replica = |it: &ReportedReplica| Replica { member: index(it), bytes: bytes(it) };
+            let index = |replica: &ReportedReplica| {
+                indexes.get(replica.member.as_str()).copied().unwrap_or(u32::MAX)
+            };
+            let bytes =
+                |replica: &ReportedReplica| if has_sizes { replica.bytes.unwrap_or(0) } else { 1 };
+            let replica = |replica: &ReportedReplica| Replica {
+                member: index(replica),
+                bytes: bytes(replica),
+            };
             let replicas: Vec<Replica> = group_replicas.iter().map(replica).collect();
             let database = databases.binary_search(&group_replicas[0].database).unwrap_or(0);
-            let leader = group_replicas.iter().find(|it| it.is_leader).map(index);
+            let leader = group_replicas.iter().find(|replica| replica.is_leader).map(index);
             let group = Group {
                 kind: group_replicas[0].kind,
                 database: u32::try_from(database).unwrap_or(u32::MAX),
@@ -130,7 +136,7 @@ impl ReplicaMap {
                 continue;
             }
             let group = old.group(index);
-            let is_holder = |member: &u32| replicas.iter().any(|it| it.member == *member);
+            let is_holder = |member: &u32| replicas.iter().any(|replica| replica.member == *member);
             layout.push(Group { leader: group.leader.filter(is_holder), ..group }, &replicas)?;
             groups.push(*id);
         }

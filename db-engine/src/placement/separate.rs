@@ -33,10 +33,10 @@ pub struct SeparationRepair {
 pub fn separate(layout: &Layout, widest: FailureDomain) -> SeparationRepair {
     let mut repair = SeparationDraft::new(layout);
     let (mut moves, mut groups, mut without_room) = (Vec::new(), 0, 0);
-    let can_send = |it: &u32| {
-        matches!(layout.member(*it).move_role, MoveRole::Balanced | MoveRole::SourceOnly)
+    let can_send = |member: &u32| {
+        matches!(layout.member(*member).move_role, MoveRole::Balanced | MoveRole::SourceOnly)
     };
-    let domains = || FailureDomain::ALL.into_iter().rev().filter(|it| *it <= widest);
+    let domains = || FailureDomain::ALL.into_iter().rev().filter(|domain| *domain <= widest);
     for group in layout.groups().filter(|group| layout.holders(*group).iter().all(can_send)) {
         let before = moves.len();
         for domain in domains() {
@@ -49,12 +49,12 @@ pub fn separate(layout: &Layout, widest: FailureDomain) -> SeparationRepair {
         }
         groups += usize::from(moves.len() > before);
         without_room +=
-            usize::from(domains().any(|it| repair.best_move(group, it, false).is_some()));
+            usize::from(domains().any(|domain| repair.best_move(group, domain, false).is_some()));
     }
     let draft = &repair.draft;
     let shares = Shares::new(layout, &draft.held, Separation::Members, 0).ok();
     let balance = shares.map(|shares| Certificate::new(draft, &shares, draft.moved));
-    let (fullest, emptiest) = balance.map_or((0, 0), |it| (it.fullest, it.emptiest));
+    let (fullest, emptiest) = balance.map_or((0, 0), |balance| (balance.fullest, balance.emptiest));
     // Balance is not the goal, so no member counts as out of bounds.
     let certificate = Certificate {
         bound: draft.moved,
@@ -122,7 +122,8 @@ impl<'a> SeparationDraft<'a> {
         domain: FailureDomain,
         needs_room: bool,
     ) -> Option<(usize, u32)> {
-        let unmoved = self.draft.layout.replicas(group).filter(|it| !self.draft.is_moved(*it));
+        let unmoved =
+            self.draft.layout.replicas(group).filter(|replica| !self.draft.is_moved(*replica));
         let sources = unmoved.filter_map(|replica| {
             let source = self.draft.origin(replica);
             let (in_zone, on_host) = self.neighbours((group, replica), source);
@@ -155,8 +156,9 @@ impl<'a> SeparationDraft<'a> {
                 if in_zone > limits.0 {
                     break;
                 }
-                let is_holder =
-                    |it: usize| [self.draft.origin(it), self.draft.planned[it]].contains(&member);
+                let is_holder = |other: usize| {
+                    [self.draft.origin(other), self.draft.planned[other]].contains(&member)
+                };
                 let is_full = needs_room && !self.draft.fits(replica, member, 0);
                 if on_host > limits.1 || is_full || layout.replicas(group).any(is_holder) {
                     continue;

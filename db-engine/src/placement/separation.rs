@@ -62,7 +62,8 @@ impl SeparationRule {
     /// Computes the per-host and per-zone replica limits for moves. Members that keep replicas but accept none also count, so
     /// that a zone is not emptied just because it accepts no new replicas.
     pub fn for_moves(layout: &Layout, separation: Separation) -> Self {
-        let members = || layout.members().iter().filter(|it| it.move_role != MoveRole::Draining);
+        let members =
+            || layout.members().iter().filter(|member| member.move_role != MoveRole::Draining);
         let count = |ids: BTreeSet<u32>| to_u32(ids.len());
         let hosts = count(members().map(|member| member.host).collect());
         let zones = count(members().map(|member| member.zone).collect());

@@ -32,7 +32,9 @@ impl FailureDomain {
     /// The number of members that accept replicas on each host, or in each zone.
     fn targets(self, layout: &Layout) -> BTreeMap<u32, usize> {
         let mut targets = BTreeMap::new();
-        for member in layout.members().iter().filter(|it| it.move_role == MoveRole::Balanced) {
+        for member in
+            layout.members().iter().filter(|member| member.move_role == MoveRole::Balanced)
+        {
             *targets.entry(self.id_for(member)).or_default() += 1;
         }
         targets
@@ -49,7 +51,11 @@ fn distinct<T: PartialEq>(domains: &[T]) -> usize {
 }
 
 fn fullest<T: PartialEq>(domains: &[T]) -> usize {
-    domains.iter().map(|one| domains.iter().filter(|it| *it == one).count()).max().unwrap_or(0)
+    domains
+        .iter()
+        .map(|one| domains.iter().filter(|other| *other == one).count())
+        .max()
+        .unwrap_or(0)
 }
 
 /// The region groups whose replicas will or may become less spread out, listed separately for hosts and for zones.
@@ -65,14 +71,17 @@ impl SeparationLoss {
             let mut holders = layout.holders(moves[0].group).to_vec();
             for one in moves {
                 let before = holders.clone();
-                holders.iter_mut().filter(|it| **it == one.from).for_each(|it| *it = one.to);
-                let closer = FailureDomain::ALL.into_iter().filter(|domain| {
+                holders
+                    .iter_mut()
+                    .filter(|holder| **holder == one.from)
+                    .for_each(|holder| *holder = one.to);
+                let lost = FailureDomain::ALL.into_iter().filter(|domain| {
                     loses_separation(
                         &domain.ids_for(layout, &before),
                         &domain.ids_for(layout, &holders),
                     )
                 });
-                found.extend(closer.map(|domain| (domain, one.group)));
+                found.extend(lost.map(|domain| (domain, one.group)));
             }
         }
         Self(found)
@@ -87,13 +96,13 @@ impl SeparationLoss {
         let mut found = BTreeSet::new();
         for domain in FailureDomain::ALL {
             let targets = domain.targets(layout);
-            let mut largest: Vec<(usize, u32)> = targets.iter().map(|(it, n)| (*n, *it)).collect();
+            let mut largest: Vec<(usize, u32)> = targets.iter().map(|(id, n)| (*n, *id)).collect();
             largest.sort_unstable_by(|one, other| other.cmp(one));
             for group in layout.groups() {
                 let holders = layout.holders(group);
                 if holders.iter().any(|holder| removed.contains(holder)) {
                     let used = usage(layout, domain, holders, (removed, &targets));
-                    let unused = largest.iter().find(|(_, it)| !used.contains_key(it));
+                    let unused = largest.iter().find(|(_, id)| !used.contains_key(id));
                     if may_lose_separation(&used, unused.map_or(0, |(targets, _)| *targets)) {
                         found.insert((domain, group));
                     }
@@ -112,7 +121,7 @@ impl SeparationLoss {
             sizes.sort_unstable_by(|one, other| other.cmp(one));
             for group in groups {
                 let now = domain.ids_for(layout, layout.holders(*group));
-                let packed = sizes.iter().zip(0..).flat_map(|(n, it)| std::iter::repeat_n(it, *n));
+                let packed = sizes.iter().zip(0..).flat_map(|(n, id)| std::iter::repeat_n(id, *n));
                 let packed: Vec<u32> = packed.take(now.len()).collect();
                 if packed.len() == now.len() && loses_separation(&now, &packed) {
                     found.insert((domain, *group));
@@ -174,13 +183,14 @@ fn usage(
 /// in the largest domain that has no replica of the group.
 fn may_lose_separation(used: &BTreeMap<u32, DomainUsage>, unused: usize) -> bool {
     let sum = |field: fn(&DomainUsage) -> usize| used.values().map(field).sum::<usize>();
-    let (departing, free) = (sum(|it| it.departing), sum(|it| it.free));
-    let fullest = used.values().map(|it| it.replicas).max().unwrap_or(0);
-    let grows =
-        used.values().any(|it| it.replicas + it.free.min(departing - it.departing) > fullest);
-    let mut vacated = used.values().filter(|it| it.departing == it.replicas);
+    let (departing, free) = (sum(|usage| usage.departing), sum(|usage| usage.free));
+    let fullest = used.values().map(|usage| usage.replicas).max().unwrap_or(0);
+    let grows = used
+        .values()
+        .any(|usage| usage.replicas + usage.free.min(departing - usage.departing) > fullest);
+    let mut vacated = used.values().filter(|usage| usage.departing == usage.replicas);
     grows
         || unused.min(departing) > fullest
         || unused > 1 && vacated.clone().count() > 1
-        || vacated.any(|it| free - it.free >= it.departing)
+        || vacated.any(|usage| free - usage.free >= usage.departing)
 }

@@ -33,12 +33,12 @@ impl Shares {
     pub(super) fn new(
         layout: &Layout,
         held: &[u64],
-        apart: Separation,
+        separation: Separation,
         tolerance: u32,
     ) -> Result<Self, CapacityShortfall> {
         let members = layout.members();
         let tolerance = tolerance.min(MAX_TOLERANCE);
-        let zones = ZoneLimits::new(layout, held, apart);
+        let zones = ZoneLimits::new(layout, held, separation);
         let levels = zones.levels(layout, held)?;
         let count = members.len();
         let (mut fair, mut lo, mut hi) = (vec![0; count], vec![0; count], vec![u64::MAX; count]);
@@ -64,11 +64,11 @@ impl Shares {
     pub(super) fn for_drain(
         layout: &Layout,
         held: &[u64],
-        apart: Separation,
+        separation: Separation,
     ) -> Result<Self, CapacityShortfall> {
         let members = layout.members();
-        let with_role = |duty: MoveRole| {
-            members.iter().zip(held).filter(move |(member, _)| member.move_role == duty)
+        let with_role = |role: MoveRole| {
+            members.iter().zip(held).filter(move |(member, _)| member.move_role == role)
         };
         let bytes = |(_, held): (&LayoutMember, &u64)| u128::from(*held);
         let needed: u128 = with_role(MoveRole::Draining).map(bytes).sum();
@@ -103,7 +103,7 @@ impl Shares {
             fair,
             lo,
             hi,
-            partitions: ZoneLimits::new(layout, held, apart).partitions(layout),
+            partitions: ZoneLimits::new(layout, held, separation).partitions(layout),
         })
     }
 }
@@ -175,7 +175,7 @@ impl WaterLevel {
 
 struct ZoneLimits {
     /// Each member's zone, or 0 for all if zones are ignored.
-    new: Vec<u32>,
+    member_zones: Vec<u32>,
     /// The most bytes that one zone can hold, if separation limits it.
     max_bytes: Option<u128>,
     /// Whether every group needs its maximum number of replicas in every zone, so that no replica can change zones.
@@ -184,20 +184,20 @@ struct ZoneLimits {
 }
 
 impl ZoneLimits {
-    fn new(layout: &Layout, held: &[u64], apart: Separation) -> Self {
+    fn new(layout: &Layout, held: &[u64], separation: Separation) -> Self {
         let members = layout.members();
-        let counts = |duty: MoveRole| duty != MoveRole::Frozen;
+        let counts = |role: MoveRole| role != MoveRole::Frozen;
         let all = members.iter().zip(held).filter(|(member, _)| counts(member.move_role));
         let total = all.map(|(_, held)| u128::from(*held)).sum();
-        if apart != Separation::Zones {
+        if separation != Separation::Zones {
             return Self {
-                new: vec![0; members.len()],
+                member_zones: vec![0; members.len()],
                 max_bytes: None,
                 is_isolated: false,
                 total,
             };
         }
-        let rule = SeparationRule::for_moves(layout, apart);
+        let rule = SeparationRule::for_moves(layout, separation);
         let of: Vec<u32> = members.iter().map(|member| member.zone).collect();
         let takes = members.iter().filter(|member| member.move_role == MoveRole::Balanced);
         let target_zones: BTreeSet<u32> = takes.map(|member| member.zone).collect();
@@ -212,16 +212,16 @@ impl ZoneLimits {
             let sizes = indexes.map(|index| layout.all_bytes()[index]);
             most += u128::from(sizes.max().unwrap_or(0)) * u128::from(per_zone);
         }
-        Self { new: of, max_bytes: Some(most), is_isolated, total }
+        Self { member_zones: of, max_bytes: Some(most), is_isolated, total }
     }
 
     /// The bytes per unit of weight that each member should hold. The value differs only in full zones or self-contained zones.
     fn levels(&self, layout: &Layout, held: &[u64]) -> Result<Vec<WaterLevel>, CapacityShortfall> {
         let mut zones: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
-        for (index, zone) in self.new.iter().enumerate() {
+        for (index, zone) in self.member_zones.iter().enumerate() {
             zones.entry(*zone).or_default().push(index);
         }
-        let mut levels = vec![WaterLevel::default(); self.new.len()];
+        let mut levels = vec![WaterLevel::default(); self.member_zones.len()];
         self.check_capacity(layout, held)?;
         if self.is_isolated {
             let moves = |index: &&usize| layout.members()[**index].move_role != MoveRole::Frozen;
@@ -243,7 +243,7 @@ impl ZoneLimits {
             // A rounding error does not make a zone full.
             let is_over = |of: &&Vec<usize>| of.iter().map(share).sum::<u128>() > most + 1;
             let full: Vec<u32> =
-                zones.iter().filter(|(_, of)| is_over(of)).map(|it| *it.0).collect();
+                zones.iter().filter(|(_, of)| is_over(of)).map(|zone| *zone.0).collect();
             if full.is_empty() {
                 return Ok(levels);
             }
@@ -270,7 +270,7 @@ impl ZoneLimits {
 
     fn partitions(&self, layout: &Layout) -> Vec<Vec<u32>> {
         let mut partitions: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
-        for (index, zone) in (0..).zip(&self.new) {
+        for (index, zone) in (0..).zip(&self.member_zones) {
             if layout.member(index).move_role != MoveRole::Frozen {
                 partitions.entry(if self.is_isolated { *zone } else { 0 }).or_default().push(index);
             }

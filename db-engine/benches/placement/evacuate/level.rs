@@ -14,14 +14,14 @@ pub(super) fn max_target_load(layout: &Layout, apart: Separation, moves: &[Repli
     let mut after = layout.clone();
     after.apply_moves(moves);
     let (before, after) = (layout.bytes_per_member(), after.bytes_per_member());
-    let targets: BTreeSet<u32> = moves.iter().map(|it| it.to).collect();
+    let targets: BTreeSet<u32> = moves.iter().map(|transfer| transfer.to).collect();
     let mut max = 0.0_f64;
     for partition in &TargetShares::new(layout, apart).partitions {
-        let sum = |held: &[u64]| partition.iter().map(|it| held[*it as usize]).sum::<u64>();
-        let held: Vec<u64> = partition.iter().map(|it| before[*it as usize]).collect();
+        let sum = |held: &[u64]| partition.iter().map(|member| held[*member as usize]).sum::<u64>();
+        let held: Vec<u64> = partition.iter().map(|member| before[*member as usize]).collect();
         let water_level = water_level(held, sum(&after).saturating_sub(sum(&before)));
-        let partition_targets = partition.iter().filter(|it| targets.contains(it));
-        let fullest = partition_targets.map(|it| after[*it as usize]).max().unwrap_or(0);
+        let partition_targets = partition.iter().filter(|member| targets.contains(member));
+        let fullest = partition_targets.map(|member| after[*member as usize]).max().unwrap_or(0);
         max = max.max(fullest as f64 / water_level);
     }
     max

@@ -13,14 +13,14 @@ use crate::fill::judge::{TOLERANCE, zones};
 /// How many replicas above an even share of the drained ones a member can receive in the flow.
 const SLACK: usize = 20;
 
-pub(super) fn members_with_duty(layout: &Layout, duty: MoveRole) -> Vec<u32> {
-    let all = (0..).zip(layout.members()).filter(|(_, member)| member.move_role == duty);
+pub(super) fn members_with_role(layout: &Layout, role: MoveRole) -> Vec<u32> {
+    let all = (0..).zip(layout.members()).filter(|(_, member)| member.move_role == role);
     all.map(|(index, _)| index).collect()
 }
 
 pub(super) fn tsinfra(layout: &Layout, apart: Separation) -> Result<Vec<ReplicaMove>, SolveError> {
     let found = evacuate(layout, PlacementGoal { separation: apart, tolerance: TOLERANCE });
-    found.map(|it| it.moves).map_err(|why| SolveError::NoSolution(format!("{why:?}")))
+    found.map(|outcome| outcome.moves).map_err(|why| SolveError::NoSolution(format!("{why:?}")))
 }
 
 /// Moves each replica in turn to the valid target with the fewest bytes.
@@ -55,7 +55,7 @@ pub(super) fn optimal_balance(
     layout: &Layout,
     apart: Separation,
 ) -> Result<Vec<ReplicaMove>, SolveError> {
-    let targets = members_with_duty(layout, MoveRole::Balanced);
+    let targets = members_with_role(layout, MoveRole::Balanced);
     let is_draining = |member: u32| layout.member(member).move_role == MoveRole::Draining;
     let mut network = FlowNetwork::new(layout, apart, is_draining, &targets)?;
     for (_, node) in network.movable.clone() {

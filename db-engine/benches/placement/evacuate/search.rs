@@ -53,15 +53,15 @@ impl<'a> SearchState<'a> {
     fn new(layout: &'a Layout) -> Self {
         let members = layout.members().len();
         let groups = 0..u32::try_from(layout.group_count()).unwrap_or(u32::MAX);
-        let databases = groups.clone().map(|it| layout.group(it).database as usize + 1).max();
+        let databases = groups.clone().map(|group| layout.group(group).database as usize + 1).max();
         let mut per_database = vec![vec![0; members]; databases.unwrap_or(0)];
         let (mut counts, mut shared) = (vec![0; members], vec![0; members * members]);
-        let stays = |it: &&u32| layout.member(**it).move_role == MoveRole::Balanced;
+        let stays = |member: &&u32| layout.member(**member).move_role == MoveRole::Balanced;
         for group in groups {
             for one in layout.holders(group).iter().filter(stays) {
                 counts[*one as usize] += 1;
                 per_database[layout.group(group).database as usize][*one as usize] += 1;
-                for other in layout.holders(group).iter().filter(|it| *it != one) {
+                for other in layout.holders(group).iter().filter(|holder| *holder != one) {
                     shared[*one as usize * members + *other as usize] += 1;
                 }
             }
@@ -72,11 +72,11 @@ impl<'a> SearchState<'a> {
 
     /// The replicas to move, sorted by their number of candidates.
     fn order(&mut self) -> Vec<usize> {
-        let leaves = |it: &usize| {
-            self.layout.member(self.holders_by_replica[*it]).move_role == MoveRole::Draining
+        let leaves = |replica: &usize| {
+            self.layout.member(self.holders_by_replica[*replica]).move_role == MoveRole::Draining
         };
         let mut all: Vec<usize> = (0..self.holders_by_replica.len()).filter(leaves).collect();
-        all.sort_by_cached_key(|it| self.candidates(*it).len());
+        all.sort_by_cached_key(|replica| self.candidates(*replica).len());
         all
     }
 
@@ -84,8 +84,9 @@ impl<'a> SearchState<'a> {
         let group_replicas = self.layout.replicas(self.layout.group_of(replica));
         let holders = &self.holders_by_replica[group_replicas];
         let all = (0..).zip(self.layout.members());
-        let takes = all
-            .filter(|(index, it)| it.move_role == MoveRole::Balanced && !holders.contains(index));
+        let takes = all.filter(|(index, member)| {
+            member.move_role == MoveRole::Balanced && !holders.contains(index)
+        });
         takes.map(|(index, _)| index).collect()
     }
 
@@ -151,8 +152,9 @@ impl Batch {
             let count = left.len();
             let candidates = (0..count).map(|_| random.draw(&mut left, Vec::new)).collect();
             let holders = state.holders_by_replica[layout.replicas(group)].iter().copied();
-            let others =
-                holders.filter(|it| layout.member(*it).move_role == MoveRole::Balanced).collect();
+            let others = holders
+                .filter(|holder| layout.member(*holder).move_role == MoveRole::Balanced)
+                .collect();
             let database = layout.group(group).database as usize;
             DrainedReplica { index: *index, group, database, candidates, others }
         };
@@ -206,7 +208,7 @@ impl Batch {
         let (depth, members) = (self.to.len(), state.counts.len());
         let replica = &self.replicas[depth];
         let (most, per_database, pairs) = self.costs[depth];
-        let shared = |it: &u32| u64::from(state.shared[to as usize * members + *it as usize]);
+        let shared = |other: &u32| u64::from(state.shared[to as usize * members + *other as usize]);
         (
             most.max(state.counts[to as usize] + 1),
             per_database.max(state.per_database[replica.database][to as usize] + 1),

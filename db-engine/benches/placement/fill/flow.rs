@@ -34,11 +34,11 @@ impl<'a> FlowNetwork<'a> {
         targets: &[u32],
     ) -> Result<Self, SolveError> {
         let bytes = layout.all_bytes();
-        if bytes.iter().any(|it| *it != bytes[0]) {
+        if bytes.iter().any(|size| *size != bytes[0]) {
             return Err(SolveError::NoSolution("sizes differ".to_owned()));
         }
         let groups = 0..u32::try_from(layout.group_count()).unwrap_or(u32::MAX);
-        let moves = |group: &u32| layout.holders(*group).iter().any(|it| is_source(*it));
+        let moves = |group: &u32| layout.holders(*group).iter().any(|holder| is_source(*holder));
         let edges = groups.clone().filter(moves).count() * targets.len();
         if edges > EDGES_MAX {
             return Err(SolveError::NoSolution(format!(
@@ -53,7 +53,7 @@ impl<'a> FlowNetwork<'a> {
         let is_by_zone = apart == Separation::Zones;
         let zone = |member: u32| if is_by_zone { layout.member(member).zone } else { 0 };
         let mut by_zone: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
-        targets.iter().for_each(|it| by_zone.entry(zone(*it)).or_default().push(*it));
+        targets.iter().for_each(|target| by_zone.entry(zone(*target)).or_default().push(*target));
         let per_zone = SeparationRule::for_moves(layout, apart).per_zone(3);
         let all = if is_by_zone { zones(layout) } else { BTreeSet::from([0]) };
         for group in groups.filter(moves) {
@@ -73,7 +73,7 @@ impl<'a> FlowNetwork<'a> {
         all: &BTreeSet<u32>,
     ) {
         let holders = self.layout.holders(group);
-        let holder_zones: BTreeSet<u32> = holders.iter().map(|it| zone(*it)).collect();
+        let holder_zones: BTreeSet<u32> = holders.iter().map(|holder| zone(*holder)).collect();
         let mut slots: BTreeMap<u32, u32> = BTreeMap::new();
         for (replica, holder) in self.layout.replicas(group).zip(holders) {
             if !is_source(*holder) {
@@ -81,7 +81,7 @@ impl<'a> FlowNetwork<'a> {
             }
             let node = self.add_node();
             self.movable.push((replica, node));
-            let free = all.iter().filter(|it| !holder_zones.contains(it));
+            let free = all.iter().filter(|zone| !holder_zones.contains(zone));
             for to in free.chain([&zone(*holder)]) {
                 let slot = *slots.entry(*to).or_insert_with(|| self.add_node());
                 self.graph.edge(node, slot, 0);
@@ -155,7 +155,9 @@ pub(crate) fn fewest_moves(
     let shares = TargetShares::new(layout, apart);
     let (held, size) = (layout.bytes_per_member(), layout.all_bytes()[0]);
     let units: Vec<ReplicaCounts> = (0..held.len())
-        .map(|it| (held[it] / size, shares.lo[it].div_ceil(size), shares.hi[it] / size))
+        .map(|member| {
+            (held[member] / size, shares.lo[member].div_ceil(size), shares.hi[member] / size)
+        })
         .collect();
     let (sources, targets) = sources_and_targets(&shares, &units);
     let mut network =
@@ -189,7 +191,7 @@ fn sources_and_targets(
 ) -> (BTreeSet<u32>, Vec<u32>) {
     let (mut sources, mut targets) = (BTreeSet::new(), Vec::new());
     for partition in &shares.partitions {
-        let all = || partition.iter().map(|it| (*it, units[*it as usize]));
+        let all = || partition.iter().map(|member| (*member, units[*member as usize]));
         let over: u64 = all().map(|(_, (held, _, hi))| held.saturating_sub(hi)).sum();
         let under: u64 = all().map(|(_, (held, lo, _))| lo.saturating_sub(held)).sum();
         for (member, (held, lo, hi)) in all().filter(|_| over.max(under) > 0) {

@@ -50,7 +50,8 @@ pub(crate) fn dijkstra(graph: &Graph, source: u32, end: u32, prices: &mut [i64])
         if far[node as usize] < here {
             continue;
         }
-        for edge in graph.edges(node).map(|it| it as usize).filter(|it| graph.is_free[*it]) {
+        for edge in graph.edges(node).map(|edge| edge as usize).filter(|edge| graph.is_free[*edge])
+        {
             let to = graph.to[edge];
             let gap = graph.cost[edge] + prices[node as usize] - prices[to as usize];
             if here + gap < far[to as usize] {
@@ -105,7 +106,7 @@ fn levels(graph: &Graph, source: u32, end: u32, prices: &[i64]) -> Vec<u32> {
     levels[source as usize] = 0;
     let mut queue = VecDeque::from([source]);
     while let Some(node) = queue.pop_front().filter(|node| *node != end) {
-        for edge in graph.edges(node).filter(|it| leads_on(graph, node, *it, prices)) {
+        for edge in graph.edges(node).filter(|edge| leads_on(graph, node, *edge, prices)) {
             let to = graph.to[edge as usize];
             if levels[to as usize] == NONE {
                 levels[to as usize] = levels[node as usize] + 1;

@@ -30,11 +30,12 @@ impl TargetShares {
         let (held, none) = (layout.bytes_per_member(), vec![0; layout.members().len()]);
         let (mut even, mut lo, mut hi) = (none.clone(), none.clone(), none);
         for partition in partitions.values_mut() {
-            let bytes: u128 = partition.iter().map(|it| u128::from(held[*it as usize])).sum();
-            partition.retain(|it| layout.member(*it).move_role == MoveRole::Balanced);
+            let bytes: u128 =
+                partition.iter().map(|member| u128::from(held[*member as usize])).sum();
+            partition.retain(|member| layout.member(*member).move_role == MoveRole::Balanced);
             let by = 1000 * partition.len() as u128;
             let share = |parts: u32| u64::try_from(bytes * u128::from(parts) / by);
-            for index in partition.iter().map(|it| *it as usize) {
+            for index in partition.iter().map(|member| *member as usize) {
                 even[index] = share(1000).unwrap_or(u64::MAX);
                 lo[index] = share(1000 - TOLERANCE).unwrap_or(u64::MAX);
                 hi[index] = share(1000 + TOLERANCE).unwrap_or(u64::MAX).saturating_add(1);
@@ -46,14 +47,14 @@ impl TargetShares {
     /// A lower bound on the bytes to move, rounded up to whole replicas if all have the same size.
     pub(crate) fn bound(&self, layout: &Layout) -> u64 {
         let (held, bytes) = (layout.bytes_per_member(), layout.all_bytes());
-        let one = bytes.first().filter(|first| bytes.iter().all(|it| it == *first));
+        let one = bytes.first().filter(|first| bytes.iter().all(|size| size == *first));
         let round_up = |bytes: u64| one.map_or(bytes, |one| bytes.next_multiple_of(*one));
         let partition_bound = |partition: &Vec<u32>| {
-            let indexes = || partition.iter().map(|it| *it as usize);
+            let indexes = || partition.iter().map(|member| *member as usize);
             let over: u64 =
-                indexes().map(|it| round_up(held[it].saturating_sub(self.hi[it]))).sum();
+                indexes().map(|index| round_up(held[index].saturating_sub(self.hi[index]))).sum();
             let under: u64 =
-                indexes().map(|it| round_up(self.lo[it].saturating_sub(held[it]))).sum();
+                indexes().map(|index| round_up(self.lo[index].saturating_sub(held[index]))).sum();
             over.max(under)
         };
         self.partitions.iter().map(partition_bound).sum()
@@ -81,13 +82,14 @@ pub(crate) struct Score {
 pub(crate) fn score_moves(layout: &Layout, apart: Separation, moves: &[ReplicaMove]) -> Score {
     let mut after = layout.clone();
     after.apply_moves(moves);
-    let moved = moves.iter().map(|it| it.bytes).sum();
-    let is_missing = |it: &&ReplicaMove| !layout.holders(it.group).contains(&it.from);
+    let moved = moves.iter().map(|transfer| transfer.bytes).sum();
+    let is_missing =
+        |transfer: &&ReplicaMove| !layout.holders(transfer.group).contains(&transfer.from);
     let invalid = moves.iter().filter(is_missing).count();
     let changed = after.all_holders().iter().zip(layout.all_holders());
     let lost = moves.len().abs_diff(changed.filter(|(is, was)| is != was).count());
     let (held, mut counts) = (after.bytes_per_member(), vec![0; layout.members().len()]);
-    after.all_holders().iter().for_each(|it| counts[*it as usize] += 1);
+    after.all_holders().iter().for_each(|holder| counts[*holder as usize] += 1);
     let shares = TargetShares::new(layout, apart);
     let mut score = Score {
         moved,
@@ -98,14 +100,14 @@ pub(crate) fn score_moves(layout: &Layout, apart: Separation, moves: &[ReplicaMo
         violations: invalid + lost + separation_violations(&after, apart) + stranded(&after),
     };
     for partition in &shares.partitions {
-        for index in partition.iter().map(|it| *it as usize) {
+        for index in partition.iter().map(|member| *member as usize) {
             let ratio = held[index] as f64 / shares.even[index] as f64;
             score.emptiest = score.emptiest.min(ratio);
             score.fullest = score.fullest.max(ratio);
             let is_inside = (shares.lo[index]..=shares.hi[index]).contains(&held[index]);
             score.outside += usize::from(!is_inside);
         }
-        let partition_counts = || partition.iter().map(|it| counts[*it as usize]);
+        let partition_counts = || partition.iter().map(|member| counts[*member as usize]);
         let spread = partition_counts().max().unwrap_or(0) - partition_counts().min().unwrap_or(0);
         score.spread = score.spread.max(spread);
     }
@@ -117,7 +119,7 @@ fn separation_violations(layout: &Layout, apart: Separation) -> usize {
     let rule = SeparationRule::for_moves(layout, apart);
     let is_broken = |group: &u32| {
         let holders = layout.holders(*group);
-        let zone = |it: &u32| layout.member(*it).zone;
+        let zone = |member: &u32| layout.member(*member).zone;
         let most = rule.per_zone(u32::try_from(holders.len()).unwrap_or(u32::MAX)) as usize;
         holders.iter().any(|one| {
             holders.iter().filter(|other| *other == one).count() > 1
@@ -129,6 +131,6 @@ fn separation_violations(layout: &Layout, apart: Separation) -> usize {
 
 /// Counts the replicas left on draining members.
 fn stranded(layout: &Layout) -> usize {
-    let is_stranded = |it: &&u32| layout.member(**it).move_role == MoveRole::Draining;
+    let is_stranded = |holder: &&u32| layout.member(**holder).move_role == MoveRole::Draining;
     layout.all_holders().iter().filter(is_stranded).count()
 }

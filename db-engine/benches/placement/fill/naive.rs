@@ -46,18 +46,18 @@ impl<'a> GreedyFill<'a> {
         for (replica, holder) in (0_u32..).zip(layout.all_holders()) {
             movable[*holder as usize].push(replica);
         }
-        let size = |it: &u32| (layout.all_bytes()[*it as usize], *it);
+        let size = |replica: &u32| (layout.all_bytes()[*replica as usize], *replica);
         movable.iter_mut().for_each(|movable| movable.sort_unstable_by_key(size));
         let (shares, held) = (TargetShares::new(layout, apart), layout.bytes_per_member());
         let over = held.iter().zip(&shares.even).map(|(held, even)| excess(*held, *even));
         let sources: BTreeSet<(i64, u32)> = over.zip(0..).collect();
         let mut partition = vec![0; held.len()];
         for (nth, members) in shares.partitions.iter().enumerate() {
-            members.iter().for_each(|it| partition[*it as usize] = nth);
+            members.iter().for_each(|member| partition[*member as usize] = nth);
         }
         let mut order = vec![BTreeSet::new(); shares.partitions.len()];
-        sources.iter().for_each(|it| {
-            order[partition[it.1 as usize]].insert(*it);
+        sources.iter().for_each(|source| {
+            order[partition[source.1 as usize]].insert(*source);
         });
         let (rule, holders) =
             (SeparationRule::for_moves(layout, apart), layout.all_holders().to_vec());
@@ -68,7 +68,8 @@ impl<'a> GreedyFill<'a> {
     /// Makes at most one move. Returns whether work remains.
     fn step(&mut self) -> bool {
         let Some((_, from)) = self.sources.last().copied() else { return false };
-        let lacks = |it: &(i64, u32)| self.held[it.1 as usize] < self.shares.lo[it.1 as usize];
+        let lacks =
+            |entry: &(i64, u32)| self.held[entry.1 as usize] < self.shares.lo[entry.1 as usize];
         let is_full = !self.order.iter().filter_map(BTreeSet::first).any(lacks);
         if is_full && self.held[from as usize] <= self.shares.hi[from as usize] {
             return false;
@@ -85,7 +86,7 @@ impl<'a> GreedyFill<'a> {
     /// The largest movable replica and its target.
     fn largest(&self, from: u32) -> Option<(usize, u32)> {
         let movable = &self.movable[from as usize];
-        let size = |it: &u32| self.layout.all_bytes()[*it as usize];
+        let size = |replica: &u32| self.layout.all_bytes()[*replica as usize];
         let spare = self.held[from as usize].saturating_sub(self.shares.lo[from as usize]);
         let least = size(movable.first()?);
         for (over, to) in &self.order[self.partition[from as usize]] {
@@ -93,7 +94,7 @@ impl<'a> GreedyFill<'a> {
             if most < least {
                 return None;
             }
-            let fit = movable.partition_point(|it| size(it) <= most);
+            let fit = movable.partition_point(|replica| size(replica) <= most);
             let may_go = |nth: &usize| {
                 let replica = movable[*nth] as usize;
                 let group = self.layout.group_of(replica);

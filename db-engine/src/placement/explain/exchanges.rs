@@ -52,7 +52,8 @@ impl Exchanges {
             }
         }
         for MemberMoves { outgoing, incoming } in members.values() {
-            let sum = |of: &[usize]| of.iter().map(|it| u128::from(moves[*it].bytes)).sum::<u128>();
+            let sum =
+                |of: &[usize]| of.iter().map(|index| u128::from(moves[*index].bytes)).sum::<u128>();
             let (sent, received) = (sum(outgoing), sum(incoming));
             if sent <= received {
                 pair(outgoing, incoming, &opposite, &mut to_source);
@@ -68,7 +69,7 @@ impl Exchanges {
     pub(super) fn for_move(&self, one: ReplicaMove) -> [Option<ReplicaMove>; 3] {
         let Ok(index) = self.moves.binary_search(&one) else { return [None; 3] };
         [&self.opposite, &self.to_source, &self.from_target]
-            .map(|of| of[index].map(|it| self.moves[it]))
+            .map(|of| of[index].map(|other| self.moves[other]))
     }
 
     /// The target of each move, in order and with duplicates.
@@ -91,7 +92,7 @@ fn pair(
     assigned: &mut [Option<usize>],
 ) {
     for (at, one) in moves.iter().enumerate() {
-        let turn = others.iter().cycle().skip(at % others.len().max(1)).take(others.len());
-        assigned[*one] = turn.copied().find(|other| opposite[*one] != Some(*other));
+        let rotated = others.iter().cycle().skip(at % others.len().max(1)).take(others.len());
+        assigned[*one] = rotated.copied().find(|other| opposite[*one] != Some(*other));
     }
 }

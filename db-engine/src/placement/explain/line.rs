@@ -14,16 +14,20 @@ impl MoveReason {
             SourceReason::Surplus(fill) => {
                 format!("{from} has {} of its fair share", format_permille(fill))
             }
-            SourceReason::Exchange(it) => {
-                format!("{from} receives {} from {} in exchange", group(it.group), member(it.from))
+            SourceReason::Exchange(other) => {
+                format!(
+                    "{from} receives {} from {} in exchange",
+                    group(other.group),
+                    member(other.from)
+                )
             }
         };
         let target = match self.target {
             TargetReason::Deficit(fill) => {
                 format!("{to} has {} of its fair share", format_permille(fill))
             }
-            TargetReason::Exchange(it) => {
-                format!("{to} sends {} to {} in exchange", group(it.group), member(it.to))
+            TargetReason::Exchange(other) => {
+                format!("{to} sends {} to {} in exchange", group(other.group), member(other.to))
             }
         };
         let skipped = self.skipped.line(&group(described.group));

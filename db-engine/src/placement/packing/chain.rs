@@ -33,7 +33,7 @@ impl<'a> ChainSearch<'a> {
 
     pub(crate) fn record_move(&mut self, replica: usize, from: u32, to: u32) {
         if let Some(assigned) = self.assigned.get_mut(&from) {
-            assigned.retain(|it| *it != replica);
+            assigned.retain(|other| *other != replica);
         }
         self.assigned.entry(to).or_default().push(replica);
     }
@@ -94,27 +94,34 @@ impl<'a> ChainSearch<'a> {
         requested: &[(usize, u32)],
     ) -> Option<Vec<Reassignment>> {
         let group = draft.layout.group_of(requested[0].0);
-        let requested_target =
-            |it: usize| requested.iter().find(|(replica, _)| *replica == it).map(|it| it.1);
+        let requested_target = |moving: usize| {
+            requested.iter().find(|(replica, _)| *replica == moving).map(|request| request.1)
+        };
         let all = draft.layout.replicas(group);
-        let all: Vec<usize> =
-            all.filter(|it| draft.is_moved(*it) || requested_target(*it).is_some()).collect();
-        let before: Vec<u32> = all.iter().map(|it| draft.planned[*it]).collect();
+        let all: Vec<usize> = all
+            .filter(|replica| draft.is_moved(*replica) || requested_target(*replica).is_some())
+            .collect();
+        let before: Vec<u32> = all.iter().map(|replica| draft.planned[*replica]).collect();
         let as_requested =
-            all.iter().zip(&before).map(|(it, at)| requested_target(*it).unwrap_or(*at));
+            all.iter().zip(&before).map(|(replica, at)| requested_target(*replica).unwrap_or(*at));
         let as_requested: Vec<u32> = as_requested.collect();
         let near = nearest(draft, &all, as_requested.clone());
         let found = [as_requested, near].into_iter().find(|targets| {
-            all.iter().for_each(|it| draft.planned[*it] = draft.origin(*it));
+            all.iter().for_each(|replica| draft.planned[*replica] = draft.origin(*replica));
             all.iter().zip(targets).all(|(replica, to)| {
                 let is_valid = draft.conflict(self.rule, *replica, *to).is_none();
                 draft.planned[*replica] = *to;
                 is_valid
             })
         });
-        all.iter().zip(&before).for_each(|(it, at)| draft.planned[*it] = *at);
+        all.iter().zip(&before).for_each(|(replica, at)| draft.planned[*replica] = *at);
         let targets = all.into_iter().zip(before).zip(found?);
-        Some(targets.map(|((it, from), to)| (it, from, to)).filter(|it| it.1 != it.2).collect())
+        Some(
+            targets
+                .map(|((replica, from), to)| (replica, from, to))
+                .filter(|change| change.1 != change.2)
+                .collect(),
+        )
     }
 
     /// Adjusts a chain of moves so that it obeys the separation rule, by swapping targets among replicas of one region group.
@@ -207,7 +214,9 @@ impl<'a> ChainSearch<'a> {
                     return Some(trace(draft, &reached_by, start, to));
                 }
                 let assigned = self.assigned.get(&to).into_iter().flatten();
-                next.extend(assigned.filter(|it| can_displace(draft, bytes, (**it, to))).copied());
+                next.extend(
+                    assigned.filter(|other| can_displace(draft, bytes, (**other, to))).copied(),
+                );
             }
         }
         None
@@ -239,9 +248,10 @@ fn nearest(draft: &PlacementDraft<'_>, all: &[usize], mut targets: Vec<u32>) -> 
     };
     for near in 0..2 {
         for (one, replica) in all.iter().enumerate() {
-            let is_free = |it: &usize| distance(all[*it], targets[*it]) > near;
-            let other =
-                (0..all.len()).filter(is_free).find(|it| distance(*replica, targets[*it]) == near);
+            let is_free = |slot: &usize| distance(all[*slot], targets[*slot]) > near;
+            let other = (0..all.len())
+                .filter(is_free)
+                .find(|slot| distance(*replica, targets[*slot]) == near);
             if let Some(other) = other.filter(|_| is_free(&one)) {
                 targets.swap(one, other);
             }

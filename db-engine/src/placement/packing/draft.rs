@@ -114,16 +114,20 @@ impl<'a> PlacementDraft<'a> {
     pub(crate) fn moves(&self) -> Vec<ReplicaMove> {
         let groups = self.layout.groups();
         let moved = || {
-            groups.clone().flat_map(|group| self.layout.replicas(group).map(move |it| (group, it)))
+            groups
+                .clone()
+                .flat_map(|group| self.layout.replicas(group).map(move |replica| (group, replica)))
         };
-        let count = (0..self.planned.len()).filter(|it| self.is_moved(*it)).count();
+        let count = (0..self.planned.len()).filter(|replica| self.is_moved(*replica)).count();
         let mut moves = Vec::with_capacity(count);
-        moves.extend(moved().filter(|(_, it)| self.is_moved(*it)).map(|(group, it)| ReplicaMove {
-            group,
-            from: self.origin(it),
-            to: self.planned[it],
-            bytes: self.bytes(it),
-        }));
+        moves.extend(moved().filter(|(_, replica)| self.is_moved(*replica)).map(
+            |(group, replica)| ReplicaMove {
+                group,
+                from: self.origin(replica),
+                to: self.planned[replica],
+                bytes: self.bytes(replica),
+            },
+        ));
         moves
     }
 }

@@ -22,8 +22,9 @@ impl WaterLevel {
             recipients.filter(|recipient| recipient.weight > 0).collect();
         // Sort by the level at which each cap is reached (`cap / weight`), cross-multiplied to stay exact.
         order.sort_by(|one, other| {
-            let scaled =
-                |it: &CappedWeight, by: &CappedWeight| u128::from(it.cap) * u128::from(by.weight);
+            let scaled = |recipient: &CappedWeight, by: &CappedWeight| {
+                u128::from(recipient.cap) * u128::from(by.weight)
+            };
             scaled(one, other).cmp(&scaled(other, one))
         });
         let weights = order.iter().map(|recipient| u128::from(recipient.weight)).sum();

@@ -42,12 +42,12 @@ impl PackingRepair<'_> {
             queue.insert((Reverse(self.spare(draft, index)), to_u32(index)));
         }
         let under: Vec<usize> =
-            (0..draft.held.len()).filter(|it| self.deficit(draft, *it) > 0).collect();
+            (0..draft.held.len()).filter(|member| self.deficit(draft, *member) > 0).collect();
         for index in under {
             while self.deficit(draft, index) > 0 && self.pull(draft, index, arrived, &mut spare) {}
         }
         let over: Vec<usize> =
-            (0..draft.held.len()).filter(|it| self.excess(draft, *it) > 0).collect();
+            (0..draft.held.len()).filter(|member| self.excess(draft, *member) > 0).collect();
         for index in over {
             while self.excess(draft, index) > 0 && self.push(draft, index, arrived) {}
         }
@@ -85,11 +85,11 @@ impl PackingRepair<'_> {
         let per_zone = MAX_MEMBERS_EXAMINED.div_ceil(spare.len());
         let own = self.zone_key(&draft.layout.members()[index]);
         // The zone rule never blocks a move within a zone, so examine more donors there.
-        let zone_donors = |(lane, spare): (&u32, &'_ DonorQueue)| {
-            let most = if *lane == own { MAX_MEMBERS_EXAMINED } else { per_zone };
+        let zone_donors = |(zone, spare): (&u32, &'_ DonorQueue)| {
+            let most = if *zone == own { MAX_MEMBERS_EXAMINED } else { per_zone };
             spare.iter().take(most).copied().collect::<Vec<_>>()
         };
-        let is_open = |(lane, _): &(&u32, &DonorQueue)| !self.zones_are_isolated || **lane == own;
+        let is_open = |(zone, _): &(&u32, &DonorQueue)| !self.zones_are_isolated || **zone == own;
         let donors = spare
             .iter()
             .filter(is_open)
@@ -116,12 +116,14 @@ impl PackingRepair<'_> {
         });
         let Some((_, _, replica)) = candidates.min() else { return false };
         let from = draft.planned[replica] as usize;
-        let before = [from, index].map(|it| (Reverse(self.spare(draft, it)), to_u32(it)));
+        let before =
+            [from, index].map(|member| (Reverse(self.spare(draft, member)), to_u32(member)));
         reassign(draft, replica, to_u32(index), arrived);
-        let after = [from, index].map(|it| (Reverse(self.spare(draft, it)), to_u32(it)));
+        let after =
+            [from, index].map(|member| (Reverse(self.spare(draft, member)), to_u32(member)));
         for (before, after) in before.iter().zip(after) {
-            let lane = self.zone_key(draft.layout.member(after.1));
-            let queue = spare.entry(lane).or_default();
+            let zone = self.zone_key(draft.layout.member(after.1));
+            let queue = spare.entry(zone).or_default();
             queue.remove(before);
             queue.insert(after);
         }
@@ -140,14 +142,14 @@ impl PackingRepair<'_> {
         spare: u64,
     ) -> Option<RepairCandidate> {
         let most = spare.min(self.shares.hi[index].saturating_sub(draft.held[index]));
-        let bytes = |it: &u32| draft.bytes(*it as usize);
-        let is_on_donor = |it: &&u32| draft.planned[**it as usize] == donor;
-        let fits = |it: &&u32| {
-            (1..=most).contains(&bytes(it))
-                && draft.can_move(self.rule, **it as usize, to_u32(index))
+        let bytes = |replica: &u32| draft.bytes(*replica as usize);
+        let is_on_donor = |replica: &&u32| draft.planned[**replica as usize] == donor;
+        let fits = |replica: &&u32| {
+            (1..=most).contains(&bytes(replica))
+                && draft.can_move(self.rule, **replica as usize, to_u32(index))
         };
-        let enough = replicas.partition_point(|it| bytes(it) >= deficit);
-        let after = replicas.partition_point(|it| bytes(it) > most);
+        let enough = replicas.partition_point(|replica| bytes(replica) >= deficit);
+        let after = replicas.partition_point(|replica| bytes(replica) > most);
         let large = replicas[after.min(enough)..enough]
             .iter()
             .rev()
@@ -173,19 +175,23 @@ impl PackingRepair<'_> {
     fn push(&self, draft: &mut PlacementDraft<'_>, index: usize, arrived: &mut [Vec<u32>]) -> bool {
         let excess = self.excess(draft, index);
         let own = self.replica_index.on(to_u32(index)).iter().chain(&arrived[index]);
-        let here = own.map(|it| *it as usize).filter(|it| draft.planned[*it] as usize == index);
+        let here = own
+            .map(|replica| *replica as usize)
+            .filter(|replica| draft.planned[*replica] as usize == index);
         let mut replicas: Vec<usize> = here.collect();
         let spare = self.spare(draft, index);
-        replicas.retain(|it| draft.bytes(*it) <= spare && draft.bytes(*it) > 0);
-        replicas.sort_unstable_by_key(|it| {
-            let bytes = draft.bytes(*it);
-            (bytes < excess, excess.abs_diff(bytes), *it)
+        replicas.retain(|replica| draft.bytes(*replica) <= spare && draft.bytes(*replica) > 0);
+        replicas.sort_unstable_by_key(|replica| {
+            let bytes = draft.bytes(*replica);
+            (bytes < excess, excess.abs_diff(bytes), *replica)
         });
         let mut targets: Vec<(Reverse<u64>, usize)> = (0..draft.held.len())
-            .filter(|it| *it != index)
-            .map(|it| (Reverse(self.shares.hi[it].saturating_sub(draft.held[it])), it))
-            .filter(|(room, it)| {
-                room.0 > 0 && draft.layout.members()[*it].move_role == MoveRole::Balanced
+            .filter(|member| *member != index)
+            .map(|member| {
+                (Reverse(self.shares.hi[member].saturating_sub(draft.held[member])), member)
+            })
+            .filter(|(room, member)| {
+                room.0 > 0 && draft.layout.members()[*member].move_role == MoveRole::Balanced
             })
             .collect();
         targets.sort_unstable();
@@ -206,7 +212,7 @@ impl PackingRepair<'_> {
 /// Reassigns a replica and updates the lists of incoming replicas.
 fn reassign(draft: &mut PlacementDraft<'_>, replica: usize, to: u32, arrived: &mut [Vec<u32>]) {
     let (from, own) = (draft.planned[replica] as usize, to_u32(replica));
-    arrived[from].retain(|it| *it != own);
+    arrived[from].retain(|other| *other != own);
     draft.assign(replica, to);
     if draft.is_moved(replica) {
         insert_incoming(draft, replica, &mut arrived[to as usize]);
@@ -216,6 +222,6 @@ fn reassign(draft: &mut PlacementDraft<'_>, replica: usize, to: u32, arrived: &m
 /// Inserts a replica into a member's incoming list, which is sorted largest first.
 pub(crate) fn insert_incoming(draft: &PlacementDraft<'_>, replica: usize, arrived: &mut Vec<u32>) {
     let bytes = draft.bytes(replica);
-    let index = arrived.partition_point(|it| draft.bytes(*it as usize) >= bytes);
+    let index = arrived.partition_point(|other| draft.bytes(*other as usize) >= bytes);
     arrived.insert(index, to_u32(replica));
 }

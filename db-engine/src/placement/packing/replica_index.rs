@@ -35,7 +35,7 @@ impl ReplicaIndex {
             let slice = &mut replicas[starts[member] as usize..starts[member + 1] as usize];
             let bytes = |replica: &u32| layout.all_bytes()[*replica as usize];
             sized.clear();
-            sized.extend(slice.iter().map(|it| (std::cmp::Reverse(bytes(it)), *it)));
+            sized.extend(slice.iter().map(|replica| (std::cmp::Reverse(bytes(replica)), *replica)));
             sized.sort_unstable();
             for (replica, (_, sorted)) in slice.iter_mut().zip(&sized) {
                 *replica = *sorted;

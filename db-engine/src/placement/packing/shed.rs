@@ -35,7 +35,8 @@ fn largest(
     let mut chosen = Vec::new();
     let (mut remaining, mut from) = (quota, 0);
     while remaining > 0 && from < replicas.len() {
-        from += replicas[from..].partition_point(|it| draft.bytes(*it as usize) > remaining);
+        from +=
+            replicas[from..].partition_point(|replica| draft.bytes(*replica as usize) > remaining);
         if from < replicas.len() && !can_move(replicas[from]) {
             from += 1;
         } else if from < replicas.len() {

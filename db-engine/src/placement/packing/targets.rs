@@ -79,17 +79,17 @@ impl<'a> TargetQueue<'a> {
     pub(crate) fn new(
         draft: &PlacementDraft<'_>,
         rule: &'a SeparationRule,
-        apart: Separation,
+        separation: Separation,
         deficit: &[Option<i128>],
         hi: &'a [u64],
     ) -> Self {
         let members = draft.layout.members();
         let mut queues: BTreeMap<u32, u32> = BTreeMap::new();
-        for member in members.iter().filter(|_| apart == Separation::Zones) {
+        for member in members.iter().filter(|_| separation == Separation::Zones) {
             let next = to_u32(queues.len());
             queues.entry(member.zone).or_insert(next);
         }
-        let is_by_zone = apart == Separation::Zones && queues.len() <= MAX_ZONES;
+        let is_by_zone = separation == Separation::Zones && queues.len() <= MAX_ZONES;
         let queue_for = |zone: u32| if is_by_zone { queues[&zone] } else { 0 };
         let queue: Vec<u32> = members.iter().map(|member| queue_for(member.zone)).collect();
         let mut sets = vec![BTreeSet::new(); queues.len().clamp(1, MAX_ZONES)];
@@ -126,7 +126,7 @@ impl<'a> TargetQueue<'a> {
             {
                 continue;
             }
-            let better = queue.iter().take_while(|it| best.is_none_or(|best| **it < best));
+            let better = queue.iter().take_while(|entry| best.is_none_or(|best| **entry < best));
             let mut large = better.take_while(|(deficit, _)| can_fit(deficit.0));
             best = large.find(|(_, member)| accepts(*member)).copied().or(best);
         }

@@ -29,7 +29,8 @@ pub fn predict_replica_map(
         let mut surplus = holders.len().saturating_sub(replicas as usize);
         for (replica, holder) in layout.replicas(group).zip(holders) {
             let sole_replicas = topology.sole_replicas.get(&replica_map.members[*holder as usize]);
-            let sole_replicas = sole_replicas.and_then(|it| it.get(name)).into_iter().flatten();
+            let sole_replicas =
+                sole_replicas.and_then(|by_database| by_database.get(name)).into_iter().flatten();
             let is_lost =
                 sole_replicas.into_iter().any(|id| *id == replica_map.groups[group as usize]);
             if departing.contains(holder) && (is_lost || surplus > 0) {
@@ -37,8 +38,10 @@ pub fn predict_replica_map(
                 dropped.insert(replica);
             }
         }
-        let others = layout.replicas(group).zip(holders).filter(|(it, _)| !dropped.contains(it));
-        let mut others: Vec<_> = others.map(|(it, holder)| (Reverse(counts[holder]), it)).collect();
+        let others =
+            layout.replicas(group).zip(holders).filter(|(replica, _)| !dropped.contains(replica));
+        let mut others: Vec<_> =
+            others.map(|(replica, holder)| (Reverse(counts[holder]), replica)).collect();
         others.sort();
         dropped.extend(others.into_iter().take(surplus).map(|(_, replica)| replica));
     }

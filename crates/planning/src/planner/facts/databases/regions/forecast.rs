@@ -13,7 +13,9 @@ const ROWS: usize = 6;
 
 /// Forecasts the share of data that new members gain over time. `None` unless the database reports time partitions and sizes.
 pub fn growth_forecast(replica_map: &ReplicaMap, layout: &Layout) -> Option<GrowthForecast> {
-    let partitions = replica_map.partitions.filter(|it| it.written > 0 && replica_map.has_sizes)?;
+    let partitions = replica_map
+        .partitions
+        .filter(|partitions| partitions.written > 0 && replica_map.has_sizes)?;
     let old = replica_map.members.len();
     let holder = |(index, bytes): (usize, u64)| {
         let member = &layout.members()[index];
@@ -22,10 +24,11 @@ pub fn growth_forecast(replica_map: &ReplicaMap, layout: &Layout) -> Option<Grow
     };
     let holders: Vec<ForecastMember> =
         layout.bytes_per_member().into_iter().enumerate().map(holder).collect();
-    let all: u128 = holders.iter().map(|it| u128::from(it.weight)).sum();
-    let new: u128 = holders.iter().filter(|it| it.is_new).map(|it| u128::from(it.weight)).sum();
+    let all: u128 = holders.iter().map(|member| u128::from(member.weight)).sum();
+    let new: u128 =
+        holders.iter().filter(|member| member.is_new).map(|member| u128::from(member.weight)).sum();
     let kept = partitions.retained.map(u64::from);
-    let bytes = holders.iter().fold(0_u64, |sum, it| sum.saturating_add(it.bytes));
+    let bytes = holders.iter().fold(0_u64, |sum, member| sum.saturating_add(member.bytes));
     let partition_bytes = bytes / partitions.written.min(kept.unwrap_or(u64::MAX)).max(1);
     let (growth_forecast, balanced_after) =
         forecast_with_retention(&holders, partitions, partition_bytes);
@@ -62,8 +65,8 @@ fn forecast_with_retention(
 ) -> (BalanceForecast, Option<u64>) {
     let Partitions { interval, written, retained: kept } = partitions;
     let expires = kept.filter(|kept| written >= u64::from(*kept));
-    let flow = WriteLoad { partition_bytes, kept: expires, interval, tolerance: TOLERANCE };
-    let mut growth_forecast = forecast(holders, &flow);
+    let load = WriteLoad { partition_bytes, kept: expires, interval, tolerance: TOLERANCE };
+    let mut growth_forecast = forecast(holders, &load);
     let balanced_after = growth_forecast.balanced_after;
     let Some(kept) = kept.map(u64::from).filter(|_| expires.is_none()) else {
         return (growth_forecast, balanced_after.ok());

@@ -21,8 +21,10 @@ pub struct FutureGroups {
 pub fn as_configured(context: &RegionContext<'_>, topology: &Topology) -> Vec<FutureGroups> {
     let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
     let layout = &context.replica_map.layout;
-    let data_groups =
-        layout.groups().map(|it| layout.group(it)).filter(|it| it.kind == RegionKind::Data);
+    let data_groups = layout
+        .groups()
+        .map(|group| layout.group(group))
+        .filter(|group| group.kind == RegionKind::Data);
     data_groups.for_each(|group| *counts.entry(group.database).or_default() += 1);
     let configured = |(database, current): (u32, u64)| {
         let desired =
@@ -39,11 +41,13 @@ pub fn scaled_with_members(context: &RegionContext<'_>, topology: &Topology) -> 
     let stores = |index: &u32| layout.member(*index).move_role != MoveRole::Draining;
     let (all, old) = (
         layout.member_indexes().filter(stores).count(),
-        holders.iter().filter(|it| stores(it)).count(),
+        holders.iter().filter(|holder| stores(holder)).count(),
     );
     let grown = |current: u64| (current * all as u64).div_ceil(old.max(1) as u64);
-    let with_more =
-        |it: FutureGroups| FutureGroups { desired: it.desired.max(grown(it.current)), ..it };
+    let with_more = |groups: FutureGroups| FutureGroups {
+        desired: groups.desired.max(grown(groups.current)),
+        ..groups
+    };
     as_configured(context, topology).into_iter().map(with_more).collect()
 }
 
@@ -57,7 +61,7 @@ pub fn reserve(layout: &mut Layout, future_groups: &[FutureGroups]) {
     let receivers: Vec<u32> = layout.member_indexes().filter(can_receive).collect();
     let mut least: BTreeSet<(u64, u32)> =
         receivers.iter().map(|index| (held[*index as usize], *index)).collect();
-    for database in future_groups.iter().filter(|it| it.desired > it.current) {
+    for database in future_groups.iter().filter(|database| database.desired > database.current) {
         let Some((replicas, size)) = average_group(layout, database.database) else { continue };
         for _ in database.current..database.desired {
             let receivers: Vec<(u64, u32)> = least.iter().take(replicas).copied().collect();
@@ -72,7 +76,7 @@ pub fn reserve(layout: &mut Layout, future_groups: &[FutureGroups]) {
         Replica { member, bytes }
     };
     let reserved: Vec<Replica> = least.into_iter().map(kept_free).collect();
-    if reserved.iter().any(|it| it.bytes > 0) {
+    if reserved.iter().any(|replica| replica.bytes > 0) {
         // If the sums overflow, reserve nothing and rebalance only the existing data.
         let _ = layout.reserve_space(&reserved);
     }
@@ -89,7 +93,7 @@ fn average_group(layout: &Layout, database: u32) -> Option<(usize, u64)> {
         groups += 1;
         replicas += layout.holders(group).len();
         let sizes = &layout.all_bytes()[layout.replicas(group)];
-        bytes = sizes.iter().fold(bytes, |sum, it| sum.saturating_add(*it));
+        bytes = sizes.iter().fold(bytes, |sum, size| sum.saturating_add(*size));
     }
     (groups > 0).then(|| (replicas.div_ceil(groups), bytes / replicas.max(1) as u64))
 }

@@ -52,7 +52,7 @@ pub fn build(
 /// replicas in one zone. The second count is zero if the cluster has only one zone.
 pub fn count_colocated(layout: &Layout) -> (u64, u64) {
     let members = layout.members();
-    let has_zones = members.iter().any(|it| it.zone != members[0].zone);
+    let has_zones = members.iter().any(|member| member.zone != members[0].zone);
     let (mut on_node, mut in_zone) = (0, 0);
     for group in layout.groups() {
         let [first, rest @ ..] = layout.holders(group) else { continue };
@@ -60,9 +60,9 @@ pub fn count_colocated(layout: &Layout) -> (u64, u64) {
         if rest.is_empty() {
             continue;
         }
-        if rest.iter().all(|it| layout.member(*it).host == first.host) {
+        if rest.iter().all(|holder| layout.member(*holder).host == first.host) {
             on_node += 1;
-        } else if has_zones && rest.iter().all(|it| layout.member(*it).zone == first.zone) {
+        } else if has_zones && rest.iter().all(|holder| layout.member(*holder).zone == first.zone) {
             in_zone += 1;
         }
     }

@@ -20,7 +20,7 @@ pub fn schedule(layout: &Layout, moves: &[ReplicaMove], at_once: u32) -> Rounds 
     let limits = TransferLimits { per_member: &at_once, overall: None, free_bytes: &room };
     rounds(moves, &limits).unwrap_or_else(|_| {
         // Some members are so full that they must send before they can receive. One move per round is the upper bound.
-        let (rounds, bound) = ((0..moves.len()).map(|it| vec![it]).collect(), 1);
+        let (rounds, bound) = ((0..moves.len()).map(|index| vec![index]).collect(), 1);
         Rounds { rounds, bound }
     })
 }
@@ -35,7 +35,7 @@ pub fn schedule_sequentially(moves: &[ReplicaMove]) -> Rounds {
 pub fn summarize_moves(
     context: &RegionContext<'_>,
     layout: &Layout,
-    wanted: PlacementGoal,
+    goal: PlacementGoal,
     (outcome, schedule): (&PlacementOutcome, &Rounds),
 ) -> MoveSummary {
     let replica_map = context.replica_map;
@@ -43,12 +43,12 @@ pub fn summarize_moves(
     for (round, moves) in schedule.rounds.iter().enumerate() {
         moves.iter().for_each(|index| round_of[*index] = count(round));
     }
-    let reasons = MoveExplainer::new(layout, wanted, &outcome.moves);
+    let reasons = MoveExplainer::new(layout, goal, &outcome.moves);
     let words = driver(context.engine).info().terms;
     let region = |group: u32| replica_map.groups.get(group as usize).copied().unwrap_or(-1);
     let group_name = |group: u32| format!("{} {}", words.id_prefix, region(group));
     let describe = |(one, round): (&ReplicaMove, &u64)| {
-        let because = reasons.explain(*one).line(|it| context.name(it), group_name);
+        let because = reasons.explain(*one).line(|member| context.name(member), group_name);
         RegionMove {
             region: region(one.group),
             from: context.name(one.from),
@@ -78,7 +78,7 @@ pub fn summarize_moves(
         obstacle: certificate
             .obstacle
             .as_ref()
-            .map(|it| it.describe(|index| context.name(index), group_name)),
+            .map(|obstacle| obstacle.describe(|index| context.name(index), group_name)),
         rounds: count(schedule.rounds.len()),
         rounds_bound: count(schedule.bound),
         seconds: pace.ok().filter(|_| replica_map.has_sizes).map(|speed| {

@@ -56,7 +56,7 @@ fn partial_impact(
     let (added, removed) = (plan.joining_members(), plan.departing_members());
     joining.retain(|(address, _)| added.contains(address));
     departing.retain(|index| {
-        replica_map.members.get(*index as usize).is_some_and(|it| removed.contains(it))
+        replica_map.members.get(*index as usize).is_some_and(|address| removed.contains(address))
     });
     let moves = moves(plan).get(name).copied();
     if all == (joining.len(), departing.len()) && moves == full_plan_moves.get(name).copied() {
@@ -77,7 +77,7 @@ fn partial_impact(
     let (replica_map, joining) = (&*replica_map, &*joining);
     let locations = &Locations::new(input, name, cluster, replica_map);
     let (future_groups, chooses_targets) = (&[], false);
-    let of = RegionContext {
+    let context = RegionContext {
         input,
         cluster: name,
         engine,
@@ -87,5 +87,5 @@ fn partial_impact(
         future_groups,
         chooses_targets,
     };
-    impact(&of, &departing).ok().map(|(impact, _)| impact)
+    impact(&context, &departing).ok().map(|(impact, _)| impact)
 }

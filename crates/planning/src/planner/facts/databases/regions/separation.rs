@@ -16,9 +16,9 @@ pub fn movable_replicas<'a>(
 ) -> Option<&'a ReplicaMap> {
     let map = observed.topology(&cluster.database.cluster)?.replicas.as_deref()?;
     let targets =
-        map.layout.members().iter().filter(|it| it.move_role == MoveRole::Balanced).count();
+        map.layout.members().iter().filter(|member| member.move_role == MoveRole::Balanced).count();
     let has_choice =
-        map.layout.groups().any(|it| (2..targets).contains(&map.layout.holders(it).len()));
+        map.layout.groups().any(|group| (2..targets).contains(&map.layout.holders(group).len()));
     (has_choice && driver(cluster.database.engine).info().can_move_groups).then_some(map)
 }
 

@@ -45,7 +45,10 @@ impl PlannedMoves {
     pub fn closer(&self, locations: &Locations) -> SeparationLoss {
         let mut closer = SeparationLoss::from_moves(&self.layout, &self.outcome.moves);
         let groups = self.outcome.moves.iter().map(|one| one.group).collect();
-        locations.unknown.iter().for_each(|it| closer.add_unknown(&self.layout, *it, &groups));
+        locations
+            .unknown
+            .iter()
+            .for_each(|domain| closer.add_unknown(&self.layout, *domain, &groups));
         closer
     }
 
@@ -53,7 +56,8 @@ impl PlannedMoves {
     pub fn drop_groups(&mut self, closer: &SeparationLoss) {
         let PlacementOutcome { moves, certificate } = &mut self.outcome;
         let dropped = moves.iter().filter(|one| closer.contains(one.group));
-        certificate.moved = dropped.fold(certificate.moved, |sum, it| sum.saturating_sub(it.bytes));
+        certificate.moved =
+            dropped.fold(certificate.moved, |sum, transfer| sum.saturating_sub(transfer.bytes));
         moves.retain(|one| !closer.contains(one.group));
     }
 
@@ -108,11 +112,11 @@ pub fn rebalance_layout(context: &RegionContext<'_>, receivers: &BTreeSet<&Strin
 /// grew unevenly, which plans do not correct.
 pub fn has_underfilled_member(layout: &Layout) -> bool {
     let counts = layout.counts();
-    let duties = || layout.members().iter().map(|member| member.move_role);
+    let roles = || layout.members().iter().map(|member| member.move_role);
     let hold =
-        duties().filter(|duty| matches!(duty, MoveRole::Balanced | MoveRole::SourceOnly)).count();
+        roles().filter(|role| matches!(role, MoveRole::Balanced | MoveRole::SourceOnly)).count();
     let share = layout.replica_count() / hold.max(1);
-    duties().zip(counts).any(|(duty, count)| duty == MoveRole::Balanced && count < share)
+    roles().zip(counts).any(|(role, count)| role == MoveRole::Balanced && count < share)
 }
 
 /// True if a member that may receive replicas has no replica of a data region.
