@@ -3,7 +3,7 @@
 use db_engine::drivers::driver;
 use db_engine::placement::ReplicaMove;
 use db_engine::placement::certificate::Optimality;
-use db_engine::placement::estimate::{Speed, SpeedSource, for_rounds};
+use db_engine::placement::estimate::Speed;
 use db_engine::placement::explain::MoveExplainer;
 use db_engine::placement::fill::{PlacementGoal, PlacementOutcome};
 use db_engine::placement::layout::Layout;
@@ -59,12 +59,8 @@ pub fn summarize_moves(
         }
     };
     let speed = migration_speed(context.input, context.cluster);
-    let pace = Speed::new(
-        SpeedSource::Assumed,
-        speed,
-        None,
-        driver(context.engine).info().empty_move_duration,
-    );
+    let (least, most) = driver(context.engine).info().empty_move_duration;
+    let assumed = Speed { per_transfer: speed.0..=speed.1, overhead: least..=most };
     let certificate = &outcome.certificate;
     MoveSummary {
         moves: outcome.moves.iter().zip(&round_of).map(describe).collect(),
@@ -81,10 +77,9 @@ pub fn summarize_moves(
             .map(|obstacle| obstacle.describe(|index| context.name(index), group_name)),
         rounds: count(schedule.rounds.len()),
         rounds_bound: count(schedule.bound),
-        seconds: pace.ok().filter(|_| replica_map.has_sizes).map(|speed| {
-            let seconds = for_rounds(&outcome.moves, schedule, &speed).seconds;
-            (seconds.low, seconds.high)
-        }),
+        seconds: replica_map
+            .has_sizes
+            .then(|| assumed.seconds(&outcome.moves, schedule).into_inner()),
         speed,
     }
 }
