@@ -8,7 +8,7 @@ pub mod separation;
 pub mod certificate;
 mod packing;
 pub mod separation_loss;
-mod colouring;
+
 pub mod estimate;
 pub mod evacuate;
 pub mod fill;

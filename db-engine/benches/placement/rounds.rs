@@ -1,10 +1,11 @@
-//! Benchmarks `rounds` against a greedy schedule.
+//! Benchmarks `Rounds::concurrent` against a first-fit schedule.
 
 use std::collections::BTreeSet;
 
 use db_engine::placement::ReplicaMove;
-use db_engine::placement::rounds::{TransferLimits, rounds};
+use db_engine::placement::rounds::Rounds;
 
+use crate::instance::Instance;
 use crate::meter::{Random, timed};
 
 /// Name, old members, new members and moves.
@@ -20,7 +21,7 @@ const BETWEEN: [(&str, u32, u32); 2] = [
 
 pub(super) fn report() {
     println!("Rounds, one transfer at a time for each member; rounds / bound and CPU milliseconds");
-    println!("{:<36} {:>9} {:>8} {:>9} {:>8}", "instance", "ours", "ms", "greedy", "ms");
+    println!("{:<36} {:>9} {:>8} {:>9} {:>8}", "instance", "ours", "ms", "first fit", "ms");
     for (name, old, new, count) in TO_NEW {
         let mut random = Random(u64::from(count));
         print_row(name, old + new, &moves(&mut random, count, 0..old, old..old + new));
@@ -32,11 +33,12 @@ pub(super) fn report() {
 }
 
 fn print_row(name: &str, members: u32, moves: &[ReplicaMove]) {
-    let (at_once, room) = (vec![1; members as usize], vec![u64::MAX / 2; members as usize]);
-    let limits = TransferLimits { per_member: &at_once, overall: None, free_bytes: &room };
-    let (found, took) = timed(|| rounds(moves, &limits));
-    let Ok(found) = found else { return };
-    let (naive, naive_took) = timed(|| greedy_rounds(moves));
+    // The scheduler reads only the free space and the number of groups from the layout.
+    let groups = u32::try_from(moves.len()).unwrap_or(u32::MAX);
+    let layout =
+        Instance { old: members, new: 0, groups, sigma: 0.0, zones: 1, databases: 1 }.layout();
+    let (found, took) = timed(|| Rounds::concurrent(&layout, moves, 1));
+    let (naive, naive_took) = timed(|| first_fit_rounds(moves));
     let ratio = |rounds: usize| rounds as f64 / found.bound as f64;
     println!(
         "{name:<36} {:>9.4} {took:>8.0} {:>9.4} {naive_took:>8.0}",
@@ -46,7 +48,7 @@ fn print_row(name: &str, members: u32, moves: &[ReplicaMove]) {
 }
 
 /// Puts each move in the first round in which both its members are free, and returns the round count.
-fn greedy_rounds(moves: &[ReplicaMove]) -> usize {
+fn first_fit_rounds(moves: &[ReplicaMove]) -> usize {
     let mut busy: BTreeSet<(u32, usize)> = BTreeSet::new();
     let mut round_count = 0;
     for transfer in moves {

@@ -7,7 +7,7 @@ use db_engine::placement::layout::{
     Group, InvalidGroup, Layout, LayoutMember, MAX_TOTAL, MoveRole, RegionKind, Replica,
 };
 use db_engine::placement::leaders::balanced_counts;
-use db_engine::placement::rounds::{TransferLimits, rounds};
+use db_engine::placement::rounds::Rounds;
 use db_engine::placement::separation::Separation;
 use db_engine::placement::split::{split, split_by_size};
 
@@ -91,8 +91,6 @@ fn new_members_get_distinct_hosts() {
 fn unlimited_concurrency_needs_one_round() {
     let one = |group, from, to| ReplicaMove { group, from, to, bytes: 1 };
     let moves = [one(0, 0, 1), one(1, 1, 0), one(2, 0, 1)];
-    let limits =
-        TransferLimits { per_member: &[u32::MAX; 2], overall: Some(u32::MAX), free_bytes: &[9; 2] };
-    let found = rounds(&moves, &limits).unwrap();
+    let found = Rounds::concurrent(&layout(2, (1, 9), &[(1, 1); 3]), &moves, u32::MAX);
     assert_eq!((found.bound, found.rounds.len()), (1, 1));
 }

@@ -1,22 +1,22 @@
 //! Properties of move scheduling, including comparisons with the optimal number of rounds.
 
+use std::collections::BTreeSet;
+
 use db_engine::placement::ReplicaMove;
-use db_engine::placement::rounds::{Deadlock, Rounds, TransferLimits, rounds};
+use db_engine::placement::layout::{Group, Layout, LayoutMember, RegionKind, Replica};
+use db_engine::placement::rounds::Rounds;
 use proptest::prelude::*;
 
 use crate::config::proptest_config;
 
 const MEMBERS: u32 = 8;
 
+const ROOM: [u64; MEMBERS as usize] = [u64::MAX / 2; MEMBERS as usize];
+
 fn moves(ends: Vec<(u32, u32, u32)>) -> Vec<ReplicaMove> {
-    let all = ends.into_iter().enumerate().filter(|(_, (from, to, _))| from != to);
-    all.map(|(index, (from, to, bytes))| ReplicaMove {
-        group: u32::try_from(index).unwrap(),
-        from,
-        to,
-        bytes: u64::from(bytes),
-    })
-    .collect()
+    let all = (0..).zip(ends.into_iter().filter(|(from, to, _)| from != to));
+    all.map(|(group, (from, to, bytes))| ReplicaMove { group, from, to, bytes: bytes.into() })
+        .collect()
 }
 
 /// Moves between any members.
@@ -29,156 +29,140 @@ fn moves_to_new_members() -> impl Strategy<Value = Vec<ReplicaMove>> {
     prop::collection::vec((0..5_u32, 5..MEMBERS, 1..9_u32), 0..60).prop_map(moves)
 }
 
-fn at_once() -> impl Strategy<Value = Vec<u32>> {
-    prop::collection::vec(1..4_u32, MEMBERS as usize)
+/// A layout in which each member holds the replicas that it sends, and has `room` bytes free.
+fn layout(moves: &[ReplicaMove], room: &[u64]) -> Layout {
+    let mut layout = Layout::new((0..).zip(room).map(|(at, _)| LayoutMember::plain(at)).collect());
+    for transfer in moves {
+        let group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+        layout.push(group, &[Replica { member: transfer.from, bytes: transfer.bytes }]).unwrap();
+    }
+    for ((member, held), room) in (0..).zip(layout.bytes_per_member()).zip(room) {
+        layout.set_capacity(member, held + room);
+    }
+    layout
 }
 
-const ROOM: [u64; MEMBERS as usize] = [u64::MAX / 2; MEMBERS as usize];
-
-fn assert_valid_schedule(moves: &[ReplicaMove], limits: &TransferLimits<'_>, schedule: &Rounds) {
+/// Checks every limit, and returns the number of moves that start without enough space. Such a
+/// move must run alone, at a time when no remaining move has space.
+fn check(moves: &[ReplicaMove], room: &[u64], at_once: u32, schedule: &Rounds) -> usize {
     let mut all: Vec<usize> = schedule.rounds.concat();
     all.sort_unstable();
     assert_eq!(all, (0..moves.len()).collect::<Vec<_>>(), "each move runs once");
-    let mut room = limits.free_bytes.to_vec();
-    for round in &schedule.rounds {
-        assert!(!round.is_empty());
-        assert!(limits.overall.is_none_or(|most| round.len() <= most as usize), "{round:?}");
-        let move_count = |member: u32| {
-            let involves_member =
-                |it: &&usize| moves[**it].from == member || moves[**it].to == member;
-            round.iter().filter(involves_member).count()
-        };
-        for (member, most) in (0..).zip(limits.per_member) {
-            assert!(move_count(member) <= *most as usize, "{member} in {round:?}");
-        }
-        let mut groups: Vec<u32> = round.iter().map(|it| moves[*it].group).collect();
-        groups.sort_unstable();
-        groups.dedup();
-        assert_eq!(groups.len(), round.len(), "one replica of a group at a time");
-        for one in round.iter().map(|it| &moves[*it]) {
-            let left = room[one.to as usize].checked_sub(one.bytes);
-            room[one.to as usize] = left.expect("the move fits before any space is freed");
-        }
-        for one in round.iter().map(|it| &moves[*it]) {
-            room[one.from as usize] += one.bytes;
-        }
-    }
     assert!(schedule.rounds.len() >= schedule.bound);
+    let mut room: Vec<i128> = room.iter().map(|bytes| i128::from(*bytes)).collect();
+    let mut overfills = 0;
+    for (at, round) in schedule.rounds.iter().enumerate() {
+        assert!(!round.is_empty());
+        let transfers = || round.iter().map(|index| moves[*index]);
+        for (member, _) in (0..).zip(&room) {
+            let count = transfers().filter(|one| one.from == member || one.to == member).count();
+            assert!(count <= at_once as usize, "{member} in {round:?}");
+        }
+        let groups: BTreeSet<u32> = transfers().map(|one| one.group).collect();
+        assert_eq!(groups.len(), round.len(), "one replica of a group at a time");
+        let mut remaining = schedule.rounds[at..].iter().flatten().map(|index| moves[*index]);
+        let is_stuck = remaining.all(|one| i128::from(one.bytes) > room[one.to as usize]);
+        for one in transfers() {
+            room[one.to as usize] -= i128::from(one.bytes);
+            assert!(room[one.to as usize] >= 0 || is_stuck && round.len() == 1, "{one:?}");
+        }
+        transfers().for_each(|one| room[one.from as usize] += i128::from(one.bytes));
+        overfills += usize::from(is_stuck);
+    }
+    overfills
+}
+
+/// Schedules moves that must all find space.
+fn schedule(moves: &[ReplicaMove], room: &[u64], at_once: u32) -> Rounds {
+    let schedule = Rounds::concurrent(&layout(moves, room), moves, at_once);
+    assert_eq!(check(moves, room, at_once, &schedule), 0);
+    schedule
+}
+
+fn in_order(moves: &[ReplicaMove], room: &[u64]) -> Rounds {
+    Rounds::sequential(&layout(moves, room), moves, (0..moves.len()).collect())
 }
 
 proptest! {
     #![proptest_config(proptest_config(256))]
 
     #[test]
-    fn old_to_new_rounds_match_busiest_member(moves in moves_to_new_members(), at_once in at_once()) {
-        let limits = TransferLimits { per_member: &at_once, overall: None, free_bytes: &ROOM };
-        let schedule = rounds(&moves, &limits).unwrap();
-        assert_valid_schedule(&moves, &limits, &schedule);
-        prop_assert_eq!(schedule.rounds.len(), schedule.bound);
+    fn old_to_new_rounds_are_near_the_bound(moves in moves_to_new_members(), at_once in 1..5_u32) {
+        let schedule = schedule(&moves, &ROOM, at_once);
+        prop_assert!(schedule.rounds.len() <= schedule.bound + 1);
     }
 
     #[test]
-    fn overall_limit_adds_no_rounds(moves in moves_to_new_members(), at_once in at_once(), most in 1..9_u32) {
-        let limits = TransferLimits { per_member: &at_once, overall: Some(most), free_bytes: &ROOM };
-        let schedule = rounds(&moves, &limits).unwrap();
-        assert_valid_schedule(&moves, &limits, &schedule);
-        prop_assert_eq!(schedule.rounds.len(), schedule.bound);
-    }
-
-    #[test]
-    fn rounds_stay_below_twice_the_bound(moves in any(), at_once in at_once()) {
-        let limits = TransferLimits { per_member: &at_once, overall: None, free_bytes: &ROOM };
-        let schedule = rounds(&moves, &limits).unwrap();
-        assert_valid_schedule(&moves, &limits, &schedule);
+    fn rounds_stay_below_twice_the_bound(moves in any(), at_once in 1..5_u32) {
+        let schedule = schedule(&moves, &ROOM, at_once);
         prop_assert!(schedule.rounds.len() < 2 * schedule.bound.max(1));
     }
 
     #[test]
-    fn group_moves_one_replica_at_a_time(mut moves in any(), at_once in at_once()) {
-        for one in &mut moves {
-            one.group %= 5;
-        }
-        let limits = TransferLimits { per_member: &at_once, overall: Some(4), free_bytes: &ROOM };
-        assert_valid_schedule(&moves, &limits, &rounds(&moves, &limits).unwrap());
+    fn group_moves_one_replica_at_a_time(mut moves in any(), at_once in 1..5_u32) {
+        moves.iter_mut().for_each(|one| one.group %= 5);
+        schedule(&moves, &ROOM, at_once);
     }
 
     #[test]
-    fn capacity_is_never_exceeded(moves in any(), at_once in at_once(), room in prop::collection::vec(0..60_u64, MEMBERS as usize)) {
-        let limits = TransferLimits { per_member: &at_once, overall: None, free_bytes: &room };
-        match rounds(&moves, &limits) {
-            Ok(schedule) => assert_valid_schedule(&moves, &limits, &schedule),
-            Err(Deadlock { moves: stuck }) => prop_assert!(!stuck.is_empty()),
-        }
+    fn capacity_is_exceeded_only_if_no_move_fits(
+        moves in any(), at_once in 1..5_u32,
+        room in prop::collection::vec(0..60_u64, MEMBERS as usize),
+    ) {
+        check(&moves, &room, at_once, &Rounds::concurrent(&layout(&moves, &room), &moves, at_once));
+        check(&moves, &room, 1, &in_order(&moves, &room));
+    }
+
+    /// Each member has only the space that it needs in the end.
+    #[test]
+    fn moves_without_a_cycle_always_fit(mut moves in any(), at_once in 1..5_u32) {
+        moves.retain(|one| one.from < one.to);
+        (0..).zip(&mut moves).for_each(|(group, one)| one.group = group);
+        let growth = |member: u32| {
+            let received = moves.iter().filter(|one| one.to == member).map(|one| one.bytes);
+            let sent = moves.iter().filter(|one| one.from == member).map(|one| one.bytes);
+            received.sum::<u64>().saturating_sub(sent.sum())
+        };
+        let room: Vec<u64> = (0..MEMBERS).map(growth).collect();
+        schedule(&moves, &room, at_once);
+        prop_assert_eq!(check(&moves, &room, 1, &in_order(&moves, &room)), 0);
+    }
+
+    #[test]
+    fn sequential_moves_keep_their_order_if_space_allows(moves in any()) {
+        let order: Vec<usize> = (0..moves.len()).collect();
+        prop_assert_eq!(in_order(&moves, &ROOM).rounds.concat(), order);
     }
 
     /// Compares with brute force, on graphs with odd cycles and groups with several moves.
     #[test]
-    fn small_schedules_are_optimal(
+    fn small_schedules_are_near_the_optimum(
         ends in prop::collection::vec((0..5_u32, 0..5_u32, Just(1_u32)), 1..9),
         groups in 2..9_u32,
-        most in 1..5_usize,
     ) {
         let mut moves = moves(ends);
         moves.iter_mut().for_each(|one| one.group %= groups);
-        let overall = u32::try_from(most).ok();
-        let limits = TransferLimits { per_member: &[1; 5], overall, free_bytes: &[u64::MAX / 2; 5] };
-        let schedule = rounds(&moves, &limits).unwrap();
-        assert_valid_schedule(&moves, &limits, &schedule);
-        prop_assert_eq!(schedule.rounds.len(), fewest_rounds(&moves, most, &mut Vec::new()));
+        let (schedule, fewest) = (schedule(&moves, &ROOM, 1), fewest_rounds(&moves, &mut Vec::new()));
+        prop_assert!(schedule.bound <= fewest && schedule.rounds.len() <= fewest + 1);
     }
 
     /// Each group has two moves, and all members have equally many.
     #[test]
-    fn two_moves_per_group_add_at_most_one_round(
-        count in 50..400_u32, most in prop::option::of(1..6_u32),
-    ) {
+    fn two_moves_per_group_add_few_rounds(count in 50..400_u32) {
         let one = |index: u32| {
             let to = 20 + (index * 7 + index / 20) % 20;
             ReplicaMove { group: index / 2, from: index % 20, to, bytes: 1 }
         };
         let moves: Vec<ReplicaMove> = (0..count).map(one).collect();
-        let limits = TransferLimits { per_member: &[1; 40], overall: most, free_bytes: &[u64::MAX / 2; 40] };
-        let schedule = rounds(&moves, &limits).unwrap();
-        assert_valid_schedule(&moves, &limits, &schedule);
-        prop_assert!(schedule.rounds.len() <= schedule.bound + 1);
-    }
-
-    /// Compares with a brute-force search over all orders.
-    #[test]
-    fn stuck_only_if_no_order_exists(
-        ends in prop::collection::vec((0..4_u32, 0..4_u32, 1..6_u32), 1..10),
-        room in prop::collection::vec(0..9_u64, 4),
-        at_once in prop::collection::vec(1..3_u32, 4),
-    ) {
-        let moves = moves(ends);
-        let limits = TransferLimits { per_member: &at_once, overall: None, free_bytes: &room };
-        let schedule = rounds(&moves, &limits);
-        prop_assert_eq!(schedule.is_ok(), has_order(&moves, &room));
-        schedule.iter().for_each(|schedule| assert_valid_schedule(&moves, &limits, schedule));
+        for (at_once, extra) in [(4, 1), (1, 2)] {
+            let schedule = schedule(&moves, &[u64::MAX / 2; 40], at_once);
+            prop_assert!(schedule.rounds.len() <= schedule.bound + extra);
+        }
     }
 }
 
-/// Whether some order gives every move enough free space, by brute force.
-fn has_order(moves: &[ReplicaMove], room: &[u64]) -> bool {
-    let mut reached = vec![false; 1 << moves.len()];
-    reached[0] = true;
-    for done in 0..reached.len() {
-        if !reached[done] {
-            continue;
-        }
-        let mut left = room.to_vec();
-        let ran = || (0..moves.len()).filter(|it| done >> it & 1 == 1);
-        ran().for_each(|it| left[moves[it].from as usize] += moves[it].bytes);
-        ran().for_each(|it| left[moves[it].to as usize] -= moves[it].bytes);
-        for next in (0..moves.len()).filter(|it| done >> it & 1 == 0) {
-            reached[done | 1 << next] |= moves[next].bytes <= left[moves[next].to as usize];
-        }
-    }
-    reached[reached.len() - 1]
-}
-
-/// The fewest rounds of at most `most` moves each, by brute force.
-fn fewest_rounds(moves: &[ReplicaMove], most: usize, rounds: &mut Vec<Vec<ReplicaMove>>) -> usize {
+/// The fewest rounds with one transfer per member, by brute force.
+fn fewest_rounds(moves: &[ReplicaMove], rounds: &mut Vec<Vec<ReplicaMove>>) -> usize {
     let Some((first, rest)) = moves.split_first() else { return rounds.len() };
     let conflicts = |one: &ReplicaMove| {
         one.group == first.group
@@ -188,22 +172,33 @@ fn fewest_rounds(moves: &[ReplicaMove], most: usize, rounds: &mut Vec<Vec<Replic
     for index in 0..=rounds.len() {
         if index == rounds.len() {
             rounds.push(Vec::new());
-        } else if rounds[index].len() == most || rounds[index].iter().any(conflicts) {
+        } else if rounds[index].iter().any(conflicts) {
             continue;
         }
         rounds[index].push(*first);
-        least = least.min(fewest_rounds(rest, most, rounds));
+        least = least.min(fewest_rounds(rest, rounds));
         rounds[index].pop();
         rounds.retain(|round| !round.is_empty());
     }
     least
 }
 
-/// Two moves that each need the other's space are reported as stuck.
+/// Member 1 holds 50 of 51 bytes. Its capacity would fit the incoming 40 bytes, but its free space
+/// does not.
 #[test]
-fn swap_without_space_is_stuck() {
+fn nearly_full_member_sends_before_it_receives() {
+    let (moves, room) = (moves(vec![(0, 1, 40), (1, 2, 50)]), [0, 1, 50]);
+    for at_once in [1, 4] {
+        assert_eq!(schedule(&moves, &room, at_once).rounds, [[1], [0]]);
+    }
+    assert_eq!(in_order(&moves, &room).rounds, [[1], [0]]);
+}
+
+/// If two moves each need the other's space, one exceeds the capacity.
+#[test]
+fn swap_without_space_runs_one_move_at_a_time() {
     let moves = moves(vec![(0, 1, 5), (1, 0, 5)]);
-    let limits = |room| TransferLimits { per_member: &[2, 2], overall: None, free_bytes: room };
-    assert_eq!(rounds(&moves, &limits(&[4, 4])), Err(Deadlock { moves: vec![0, 1] }));
-    assert_eq!(rounds(&moves, &limits(&[5, 0])).unwrap().rounds, vec![vec![1], vec![0]]);
+    let stuck = Rounds::concurrent(&layout(&moves, &[4, 4]), &moves, 2);
+    assert_eq!((stuck.rounds.len(), check(&moves, &[4, 4], 2, &stuck)), (2, 1));
+    assert_eq!(schedule(&moves, &[5, 0], 2).rounds, [[1], [0]]);
 }

@@ -7,7 +7,7 @@ use db_engine::placement::estimate::Speed;
 use db_engine::placement::explain::MoveExplainer;
 use db_engine::placement::fill::{PlacementGoal, PlacementOutcome};
 use db_engine::placement::layout::Layout;
-use db_engine::placement::rounds::{Rounds, TransferLimits, rounds};
+use db_engine::placement::rounds::Rounds;
 use tsinfra_model::plan::region_impact::{MoveSummary, RegionMove};
 
 use crate::planner::facts::databases::regions::{RegionContext, count};
@@ -15,14 +15,7 @@ use crate::planner::facts::membership::durations::migration_speed;
 
 /// Schedules moves in rounds, with up to `at_once` concurrent transfers per member.
 pub fn schedule(layout: &Layout, moves: &[ReplicaMove], at_once: u32) -> Rounds {
-    let (at_once, room): (Vec<u32>, Vec<u64>) =
-        layout.members().iter().map(|member| (at_once, member.capacity)).unzip();
-    let limits = TransferLimits { per_member: &at_once, overall: None, free_bytes: &room };
-    rounds(moves, &limits).unwrap_or_else(|_| {
-        // Some members are so full that they must send before they can receive. One move per round is the upper bound.
-        let (rounds, bound) = ((0..moves.len()).map(|index| vec![index]).collect(), 1);
-        Rounds { rounds, bound }
-    })
+    Rounds::concurrent(layout, moves, at_once)
 }
 
 /// Schedules the moves off leaving members. Members drain one at a time, with one transfer at a time.

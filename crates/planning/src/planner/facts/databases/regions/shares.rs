@@ -74,10 +74,9 @@ impl PlannedMoves {
         groups
     }
 
-    /// Schedules the moves one at a time.
+    /// Schedules the moves one at a time, in the order of [`Self::by_group`] if space allows.
     pub fn schedule(&self) -> Rounds {
-        let rounds = self.by_group().into_iter().flatten().map(|index| vec![index]).collect();
-        Rounds { rounds, bound: self.outcome.moves.len() }
+        Rounds::sequential(&self.layout, &self.outcome.moves, self.by_group().concat())
     }
 }
 
