@@ -200,7 +200,7 @@ fn shed_and_pack(
             let most = draft.held[index].saturating_sub(shares.lo[index]);
             let give = quotas.send[index].saturating_add(over).min(most);
             let chosen =
-                shed(draft, here, (give, least), |replica| availability.has_target(draft, replica));
+                shed(draft, here, give, least, |replica| availability.has_target(draft, replica));
             let bytes: u64 = chosen.iter().map(|at| draft.bytes(here[*at] as usize)).sum();
             over = quotas.send[index].saturating_add(over).saturating_sub(bytes);
             shed_replicas.extend(chosen.iter().map(|at| here[*at]));

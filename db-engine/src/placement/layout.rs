@@ -107,10 +107,6 @@ pub struct Layout {
     loads: Vec<u64>,
     /// The offset of each group's leader among its replicas.
     leaders: Vec<u8>,
-    /// The cost of moving each replica. If empty, the cost is the replica's size.
-    prices: Vec<u64>,
-    /// The maximum total move cost (see `prices`) of the replicas on each member. Empty if no move costs are set.
-    price_capacities: Vec<u64>,
     /// The index of the placeholder region group whose replicas stand for disk space reserved for future data.
     reserved_group: Option<u32>,
     total_bytes: u64,
@@ -139,8 +135,7 @@ impl Layout {
             databases: Vec::new(),
             loads: Vec::new(),
             leaders: Vec::new(),
-            prices: Vec::new(),
-            price_capacities: Vec::new(),
+
             reserved_group: None,
             total_bytes: 0,
             total_load: 0,
@@ -239,45 +234,17 @@ impl Layout {
         let _ = self.reserve_space(&reserved);
     }
 
-    /// Sets the cost of moving each replica (`prices`), which otherwise equals its size. Balancing still uses the sizes.
-    /// `capacities` limits the total cost of the replicas on each member.
-    pub(super) fn set_prices(&mut self, prices: Vec<u64>, capacities: Vec<u64>) {
-        self.prices = prices;
-        self.price_capacities = capacities;
-    }
-
-    /// The maximum total move cost of the replicas that a member may hold. Unlimited if no move costs are set.
-    pub(super) fn price_capacity(&self, member: u32) -> u64 {
-        self.price_capacities.get(member as usize).copied().unwrap_or(u64::MAX)
-    }
-
-    /// Whether move costs are set separately from replica sizes.
-    pub(super) fn is_priced(&self) -> bool {
-        !self.prices.is_empty()
-    }
-
-    /// The cost of moving the replica at this index.
-    pub(super) fn price(&self, replica: usize) -> u64 {
-        self.prices.get(replica).copied().unwrap_or_else(|| self.bytes[replica])
-    }
-
-    /// Sorts items by their replica's move cost per byte, cheapest first. The sort is stable and omits empty replicas.
-    pub(super) fn cheapest_first(
-        &self,
-        all: impl Iterator<Item = usize>,
-        replica: impl Fn(usize) -> usize,
-    ) -> Vec<usize> {
-        let price_and_size = |it: &usize| {
-            let replica = replica(*it);
-            (u128::from(self.price(replica)), u128::from(self.bytes[replica]))
-        };
-        let mut order: Vec<usize> = all.filter(|it| price_and_size(it).1 > 0).collect();
-        order.sort_by(|one, other| {
-            let ((price, bytes), (other_price, other_bytes)) =
-                (price_and_size(one), price_and_size(other));
-            (price * other_bytes).cmp(&(other_price * bytes))
-        });
-        order
+    /// Splits a group in two. The second half becomes the last group, and has the same holders.
+    pub(super) fn halve(&mut self, group: u32) {
+        let mut second = Vec::new();
+        for replica in self.replicas(group) {
+            let bytes = self.bytes[replica] / 2;
+            self.bytes[replica] -= bytes;
+            self.total_bytes -= bytes;
+            second.push(Replica { member: self.holders[replica], bytes });
+        }
+        // The same holders and bytes were valid before.
+        let _ = self.push(Group { load: 0, ..self.group(group) }, &second);
     }
 
     pub fn members(&self) -> &[LayoutMember] {

@@ -145,7 +145,7 @@ impl UnbalancedMember {
             u128::from(shares.violation(from, from_held))
                 + u128::from(shares.violation(to, to_held))
         };
-        if !draft.fits(replica, to_u32(to), 0) {
+        if !draft.has_room(to_u32(to), bytes) {
             self.full += 1;
             return;
         }

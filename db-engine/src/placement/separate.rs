@@ -159,7 +159,7 @@ impl<'a> SeparationDraft<'a> {
                 let is_holder = |other: usize| {
                     [self.draft.origin(other), self.draft.planned[other]].contains(&member)
                 };
-                let is_full = needs_room && !self.draft.fits(replica, member, 0);
+                let is_full = needs_room && !self.draft.has_room(member, self.draft.bytes(replica));
                 if on_host > limits.1 || is_full || layout.replicas(group).any(is_holder) {
                     continue;
                 }

@@ -1,168 +1,191 @@
-//! Splits region groups to balance future writes (`scale_out = "split"`).
+//! Chooses the region groups to split if whole groups cannot balance the data
+//! (`scale_out = "split"`).
 //!
-//! The balanced quantity is load, and the cost of a move is bytes. Each group starts as one piece, and a cut halves a piece, as
-//! the engines do. Pieces are placed like replicas in a rebalance. If whole groups cannot balance the load, a piece is cut when a
-//! part of it would bring a member closer to its share. A cut is undone if both halves end on the same members.
-//!
-//! Some engines leave old data in place and assign only new series to new groups. No bytes move then, and the `spread` module
-//! places the new groups.
+//! A trial placement repeatedly takes the best move for the most unbalanced member. If a replica
+//! fits only in part, its group is halved, as the engines do. Only the list of split groups is
+//! kept: the next plan moves the halves, whose sizes are known by then.
 
-mod bound;
-mod pieces;
-mod greedy;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use bound::SplitBound;
-use greedy::{MovePriority, PiecePlacement, PiecePlacer};
-use pieces::{Piece, Pieces};
-
-use super::ReplicaMove;
-use super::certificate::{Certificate, InsufficientCapacity, Optimality};
 use super::fill::{PlacementGoal, fill};
-use super::layout::{Group, Layout, Replica};
-use super::obstacle::BalanceObstacle;
+use super::layout::{Layout, MoveRole};
+use super::packing::draft::PlacementDraft;
 use super::separation::SeparationRule;
-use super::shares::{CapacityShortfall, Shares};
-use crate::placement::to_u32;
+use super::shares::Shares;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Split {
-    /// The region groups to split, sorted by group index.
-    pub cuts: Vec<Cut>,
-    /// The moves of whole region groups and of their pieces, sorted by group and piece.
-    pub moves: Vec<PieceMove>,
-    /// How close the split is to optimal. Shares and limits are in units of write load; `bound` and `moved` are in bytes. Any
-    /// solution that balances all members moves at least `bound` bytes.
-    pub certificate: Certificate,
-}
+/// A cut must move at least the source member's data divided by this value, because sizes
+/// fluctuate by more than that.
+const MIN_CUT_DIVISOR: u64 = 1000;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cut {
-    pub group: u32,
-    /// The write load of each piece that the region group is split into, in order. Pieces result from repeated halving.
-    pub pieces: Vec<u64>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct PieceMove {
-    pub group: u32,
-    /// The piece's index within the group, or 0 if the group is not cut.
-    pub piece: u32,
-    pub from: u32,
-    pub to: u32,
-    pub load: u64,
-    pub bytes: u64,
-}
-
-/// Chooses at most `max_cuts` cuts, and the moves that give each member its share of the load.
+/// Returns the groups to split, in ascending order, for a placement with at most `max_cuts` cuts.
 ///
-/// A share is proportional to weight, and capped at the highest load that fits in the member's capacity. The halves of each cut
-/// go to different members, subject to replica separation and disk space. Cutting stops when no useful part would carry 0.1% of
-/// its source's load. The certificate then names the obstacle.
-///
-/// Bound: if each unit of load could be placed independently, load would flow from members through groups to other members, at
-/// the cost of its bytes. No member receives more than a group's whole load. The optimum is a min-cost flow (Busacker and Gowen
-/// 1960), and cuts and moves can realize any such flow (McNaughton 1959). The certificate's bound is therefore exact if groups
-/// can be cut anywhere, space suffices, and neither hosts nor zones are separated. Otherwise it is still a lower bound. Above
-/// 200,000 group-member pairs, or at the step limit, the bound lets a member hold several replicas of a group and can be
-/// arbitrarily low. [`Optimality::Impossible`] means that no cuts can satisfy the limits.
-///
-/// No approximation factor is guaranteed: halving, the cut limit and greedy placement can each add bytes. Groups are not cut if
-/// whole groups balance the load, even if cutting would move 90% less.
+/// No group is split if [`fill`] balances whole groups. A group is split only if the trial
+/// placement puts its pieces on different members, within their capacity and the separation rule.
 ///
 /// Time: one rebalance, plus a scan of all replicas for each cut and each later move.
-///
-/// # Errors
-/// No member can accept the load of the departing members. The error's amounts are load, not bytes.
-pub fn split(
-    layout: &Layout,
-    wanted: PlacementGoal,
-    max_cuts: usize,
-) -> Result<Split, InsufficientCapacity> {
-    let rule = SeparationRule::for_moves(layout, wanted.separation);
-    let uncut = Pieces::uncut(layout, wanted, max_cuts);
-    let loads = uncut.loads();
-    let shares =
-        Shares::new(&loads, &loads.bytes_per_member(), wanted.separation, wanted.tolerance);
-    let shares = shares.map_err(|CapacityShortfall { needed, available: there }| {
-        InsufficientCapacity { needed, available: there }
-    })?;
-    let filled = fill(&loads, wanted)?;
-    let placer = |priority| PiecePlacer { rule: &rule, shares: &shares, priority };
-    let filled = placer(MovePriority::FewestCuts).place_uncut(uncut.clone(), &filled.moves);
-    let bound = SplitBound::new(&loads, &shares);
-    let mut candidates = Vec::new();
-    if filled.violation > 0 {
-        for priority in [MovePriority::FewestCuts, MovePriority::FewestBytes] {
-            let starts = [filled.pieces.clone(), uncut.clone()];
-            candidates.extend(starts.map(|from| placer(priority).place_with_cuts(from, max_cuts)));
+pub fn groups_to_split(layout: &Layout, goal: PlacementGoal, max_cuts: usize) -> Vec<u32> {
+    let uniform = layout.with_uniform_sizes();
+    let layout = uniform.as_ref().unwrap_or(layout);
+    let shares = Shares::new(layout, &layout.bytes_per_member(), goal.separation, goal.tolerance);
+    let (Ok(shares), Ok(filled)) = (shares, fill(layout, goal)) else { return Vec::new() };
+    if filled.certificate.outside.is_empty() {
+        return Vec::new();
+    }
+    let mut rebalanced = layout.clone();
+    rebalanced.apply_moves(&filled.moves);
+    let mut trials = vec![SplitTrial {
+        violation: shares.total_violation(&rebalanced.bytes_per_member()),
+        moved: filled.certificate.moved,
+        groups: Vec::new(),
+    }];
+    let rule = SeparationRule::for_moves(layout, goal.separation);
+    for priority in [MovePriority::FewestCuts, MovePriority::FewestBytes] {
+        let placer = PiecePlacer { rule: &rule, shares: &shares, priority };
+        let starts = [rebalanced.all_holders(), layout.all_holders()];
+        trials.extend(starts.map(|start| placer.place(layout, start, max_cuts)));
+    }
+    let best =
+        trials.into_iter().min_by_key(|trial| (trial.violation, trial.moved, trial.groups.len()));
+    best.map(|trial| trial.groups).unwrap_or_default()
+}
+
+/// The result of a trial placement.
+struct SplitTrial {
+    /// The total bytes by which members are outside their limits.
+    violation: u128,
+    moved: u64,
+    /// The groups to split.
+    groups: Vec<u32>,
+}
+
+/// The primary criterion for ranking moves.
+#[derive(Clone, Copy)]
+enum MovePriority {
+    FewestCuts,
+    FewestBytes,
+}
+
+/// A possible move of one replica, or of a part of it.
+struct CandidateMove {
+    replica: usize,
+    to: u32,
+    /// The number of times that the replica must be halved before one part fits on the target.
+    cuts: u32,
+    /// -1 if the move cancels a planned move, 0 if it redirects one, and 1 if it adds one.
+    extra_moves: i64,
+    /// The bytes by which the move reduces the imbalance.
+    gain: u64,
+}
+
+struct PiecePlacer<'a> {
+    rule: &'a SeparationRule,
+    shares: &'a Shares,
+    priority: MovePriority,
+}
+
+impl PiecePlacer<'_> {
+    /// Moves and halves replicas while that improves the balance. `start` has each replica's
+    /// initial target.
+    fn place(&self, layout: &Layout, start: &[u32], max_cuts: usize) -> SplitTrial {
+        let (mut pieces, mut planned) = (layout.clone(), start.to_vec());
+        let mut piece_groups: Vec<u32> = layout.groups().collect();
+        let mut cuts_left = max_cuts;
+        loop {
+            let mut draft = PlacementDraft::new(&pieces);
+            draft.assign_all(&planned);
+            let Some(piece) = self.move_until_cut(&mut draft, cuts_left) else {
+                return SplitTrial {
+                    violation: self.shares.total_violation(&draft.held),
+                    moved: draft.moved,
+                    groups: divided_groups(&draft, &piece_groups),
+                };
+            };
+            // The new half inherits the targets and the group of the piece.
+            planned = draft.planned;
+            planned.extend_from_within(pieces.replicas(piece));
+            piece_groups.push(piece_groups[piece as usize]);
+            pieces.halve(piece);
+            cuts_left -= 1;
         }
     }
-    let key = |it: &PiecePlacement<'_>| (it.violation, it.moved, it.pieces.all.len());
-    // On a tie, keep the first candidate, which has the fewest cuts.
-    let best = candidates
-        .into_iter()
-        .fold(filled, |best, it| if key(&it) < key(&best) { it } else { best });
-    Ok(build_split(&best.pieces, &rule, &shares, &bound))
+
+    /// Applies the best moves until one requires a cut, and returns the piece to halve.
+    fn move_until_cut(&self, draft: &mut PlacementDraft<'_>, cuts_left: usize) -> Option<u32> {
+        // Every move reduces the violation, so the loop ends.
+        while let Some(candidate) = self.best_move(draft, cuts_left) {
+            if candidate.cuts > 0 {
+                return Some(draft.layout.group_of(candidate.replica));
+            }
+            draft.assign(candidate.replica, candidate.to);
+        }
+        None
+    }
+
+    /// Returns the best move for the most unbalanced member that any move helps.
+    fn best_move(&self, draft: &PlacementDraft<'_>, cuts_left: usize) -> Option<CandidateMove> {
+        let violation =
+            |member: &u32| self.shares.violation(*member as usize, draft.held[*member as usize]);
+        let mut outside: Vec<u32> =
+            draft.layout.member_indexes().filter(|member| violation(member) > 0).collect();
+        outside.sort_by_key(|member| Reverse(violation(member)));
+        outside.into_iter().find_map(|member| {
+            let is_over = self.shares.excess(member as usize, draft.held[member as usize]) > 0;
+            let replicas = (0..draft.planned.len())
+                .filter(|replica| (draft.planned[*replica] == member) == is_over);
+            let targets = if is_over { draft.layout.member_indexes() } else { member..member + 1 };
+            let candidates = replicas.flat_map(|replica| {
+                targets.clone().filter_map(move |to| self.candidate(draft, replica, to, cuts_left))
+            });
+            candidates.min_by_key(|candidate| {
+                let cuts = i64::from(candidate.cuts);
+                let cost = match self.priority {
+                    MovePriority::FewestCuts => (cuts, candidate.extra_moves),
+                    MovePriority::FewestBytes => (candidate.extra_moves, cuts),
+                };
+                (cost, Reverse(candidate.gain))
+            })
+        })
+    }
+
+    /// Proposes moving a replica, or a part of it, to member `to`. `None` if the move is invalid or
+    /// would unbalance a member.
+    fn candidate(
+        &self,
+        draft: &PlacementDraft<'_>,
+        replica: usize,
+        to: u32,
+        cuts_left: usize,
+    ) -> Option<CandidateMove> {
+        let (bytes, home) = (draft.bytes(replica), draft.origin(replica));
+        let (source, target) = (draft.planned[replica] as usize, to as usize);
+        if source == target || draft.layout.member(home).move_role == MoveRole::Frozen {
+            return None;
+        }
+        let spare = draft.held[source].saturating_sub(self.shares.lo[source]);
+        let most = spare.min(self.shares.hi[target].saturating_sub(draft.held[target]));
+        let mut allowed_cuts = (0..=bytes.checked_ilog2()?).take(cuts_left.saturating_add(1));
+        let cuts = allowed_cuts.find(|cuts| bytes >> cuts <= most)?;
+        let part = bytes >> cuts;
+        let is_tiny = cuts > 0 && part < draft.held[source] / MIN_CUT_DIVISOR;
+        if is_tiny || !draft.can_move(self.rule, replica, to) {
+            return None;
+        }
+        let extra_moves = i64::from(to != home) - i64::from(draft.is_moved(replica));
+        let excess = self.shares.excess(source, draft.held[source]).min(part);
+        let deficit = self.shares.deficit(target, draft.held[target]).min(part);
+        Some(CandidateMove { replica, to, cuts, extra_moves, gain: excess + deficit })
+    }
 }
 
-/// Finds the cuts that allow rebalancing by size when whole replicas are too large.
-///
-/// This is [`split`] with each group's replica size, from [`Layout::with_uniform_sizes`], as its load. The loads in the result
-/// are therefore sizes. The guarantee and time are those of [`split`], plus one pass over the replicas.
-///
-/// # Errors
-/// See [`split`].
-pub fn split_by_size(
-    layout: &Layout,
-    wanted: PlacementGoal,
-    max_cuts: usize,
-) -> Result<Split, InsufficientCapacity> {
-    let uniform = layout.with_uniform_sizes();
-    let sizes = uniform.as_ref().unwrap_or(layout).all_bytes();
-    let mut by_size = Layout::new(layout.members().to_vec());
-    for group in layout.groups() {
-        let replicas = layout.replicas(group).zip(layout.holders(group));
-        let replicas: Vec<Replica> = replicas
-            .map(|(index, member)| Replica { member: *member, bytes: layout.all_bytes()[index] })
-            .collect();
-        // Loads and sizes have the same limit, so the push cannot fail.
-        let load = sizes.get(layout.replicas(group).start).copied().unwrap_or(0);
-        let pushed = by_size.push(Group { load, ..layout.group(group) }, &replicas);
-        debug_assert!(pushed.is_ok());
+/// The groups whose pieces are planned for different members. `piece_groups` has each piece's
+/// group.
+fn divided_groups(draft: &PlacementDraft<'_>, piece_groups: &[u32]) -> Vec<u32> {
+    let mut holder_sets: BTreeMap<u32, BTreeSet<BTreeSet<u32>>> = BTreeMap::new();
+    for (piece, group) in (0..).zip(piece_groups) {
+        let holders = draft.planned[draft.layout.replicas(piece)].iter().copied().collect();
+        holder_sets.entry(*group).or_default().insert(holders);
     }
-    split(&by_size, wanted, max_cuts)
-}
-
-fn build_split(
-    pieces: &Pieces<'_>,
-    rule: &SeparationRule,
-    shares: &Shares,
-    bound: &SplitBound,
-) -> Split {
-    let loads = pieces.loads();
-    let draft = pieces.draft(&loads);
-    let by_group = || pieces.all.chunk_by(|one, next| one.group == next.group);
-    let cut = |of: &[Piece]| Cut {
-        group: of[0].group,
-        pieces: of.iter().map(|piece| piece.load).collect(),
-    };
-    let numbers: Vec<u32> = by_group().flat_map(|of| 0..to_u32(of.len())).collect();
-    let piece_move = |one: ReplicaMove| {
-        let piece = &pieces.all[one.group as usize];
-        let holder = loads.holders(one.group).iter().position(|holder| *holder == one.from);
-        let replica = loads.replicas(one.group).start + holder.unwrap_or(0);
-        let (group, number) = (piece.group, numbers[one.group as usize]);
-        let bytes = loads.price(replica);
-        PieceMove { group, piece: number, from: one.from, to: one.to, load: piece.load, bytes }
-    };
-    let mut moves: Vec<PieceMove> = draft.moves().into_iter().map(piece_move).collect();
-    moves.sort_unstable();
-    let certificate = Certificate::new(&draft, shares, bound.bytes);
-    let proof = if bound.is_possible { certificate.proof } else { Optimality::Impossible };
-    let hindrance = BalanceObstacle::find(&draft, rule, shares, (bound.bytes, proof));
-    Split {
-        cuts: by_group().filter(|of| of.len() > 1).map(cut).collect(),
-        moves,
-        certificate: Certificate { proof, obstacle: hindrance, ..certificate },
-    }
+    holder_sets.retain(|_, sets| sets.len() > 1);
+    holder_sets.into_keys().collect()
 }

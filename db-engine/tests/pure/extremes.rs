@@ -9,7 +9,7 @@ use db_engine::placement::layout::{
 use db_engine::placement::leaders::balanced_counts;
 use db_engine::placement::rounds::Rounds;
 use db_engine::placement::separation::Separation;
-use db_engine::placement::split::{split, split_by_size};
+use db_engine::placement::split::groups_to_split;
 
 const GROUP: Group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
 
@@ -38,7 +38,7 @@ fn run_algorithms(layout: &Layout) {
                     let is_inside = certificate.outside.is_empty();
                     assert!(!is_inside || certificate.moved >= certificate.bound);
                 }
-                drop((split(layout, wanted, 3), split_by_size(layout, wanted, 3)));
+                assert!(groups_to_split(layout, wanted, 3).len() <= 3);
                 drop(balanced_counts(layout));
             }
         }

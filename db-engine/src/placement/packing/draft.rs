@@ -12,28 +12,17 @@ pub(crate) struct PlacementDraft<'a> {
     pub(crate) planned: Vec<u32>,
     /// The planned bytes of each member, by member index.
     pub(crate) held: Vec<u64>,
-    /// The total move cost of the replicas planned for each member. Empty unless the layout sets move costs.
-    prices: Vec<u64>,
-    /// The total cost of the planned moves: the bytes moved, unless the layout sets its own move cost for each replica.
+    /// The total bytes of the planned moves.
     pub(crate) moved: u64,
 }
 
 impl<'a> PlacementDraft<'a> {
     /// A draft without moves.
     pub(crate) fn new(layout: &'a Layout) -> Self {
-        let mut prices = Vec::new();
-        if layout.is_priced() {
-            prices.resize(layout.members().len(), 0_u64);
-            for (replica, holder) in layout.all_holders().iter().enumerate() {
-                let price = &mut prices[*holder as usize];
-                *price = price.saturating_add(layout.price(replica));
-            }
-        }
         Self {
             layout,
             planned: layout.all_holders().to_vec(),
             held: layout.bytes_per_member(),
-            prices,
             moved: 0,
         }
     }
@@ -68,21 +57,9 @@ impl<'a> PlacementDraft<'a> {
         rule.conflict(self.layout, &self.planned, self.layout.group_of(replica), replica, to)
     }
 
-    /// Whether a member has room for an incoming replica that is halved `splits` times.
-    pub(crate) fn fits(&self, replica: usize, to: u32, splits: u32) -> bool {
-        let index = to as usize;
-        let is_enough =
-            |room: u64, held: u64, more: u64| held.saturating_add(more >> splits) <= room;
-        let price = self.prices.get(index).copied().unwrap_or(0);
-        is_enough(self.layout.member(to).capacity, self.held[index], self.bytes(replica))
-            && (self.prices.is_empty()
-                || is_enough(self.layout.price_capacity(to), price, self.layout.price(replica)))
-    }
-
-    /// True if the total move cost of the replicas planned for a member exceeds the member's limit for that cost.
-    pub(crate) fn is_overfull(&self, member: u32) -> bool {
-        let price = self.prices.get(member as usize);
-        price.is_some_and(|price| *price > self.layout.price_capacity(member))
+    /// Whether a member has room for `bytes` more.
+    pub(crate) fn has_room(&self, member: u32, bytes: u64) -> bool {
+        self.held[member as usize].saturating_add(bytes) <= self.layout.member(member).capacity
     }
 
     /// True if every planned move of a region group obeys the rule that keeps replicas on separate members, hosts or zones.
@@ -94,19 +71,22 @@ impl<'a> PlacementDraft<'a> {
     /// Changes the member that a replica is planned for. Assigning the replica's original member cancels its move.
     pub(crate) fn assign(&mut self, replica: usize, to: u32) {
         let (bytes, from) = (self.bytes(replica), self.planned[replica]);
-        let price = self.layout.price(replica);
+
         if self.is_moved(replica) {
-            self.moved -= price;
+            self.moved -= bytes;
         }
         self.held[from as usize] = self.held[from as usize].saturating_sub(bytes);
         self.held[to as usize] = self.held[to as usize].saturating_add(bytes);
-        if !self.prices.is_empty() {
-            self.prices[from as usize] = self.prices[from as usize].saturating_sub(price);
-            self.prices[to as usize] = self.prices[to as usize].saturating_add(price);
-        }
         self.planned[replica] = to;
         if self.is_moved(replica) {
-            self.moved = self.moved.saturating_add(price);
+            self.moved = self.moved.saturating_add(bytes);
+        }
+    }
+
+    /// Plans each replica for the member at its index in `planned`.
+    pub(crate) fn assign_all(&mut self, planned: &[u32]) {
+        for (replica, to) in planned.iter().enumerate() {
+            self.assign(replica, *to);
         }
     }
 

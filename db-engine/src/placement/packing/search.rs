@@ -58,10 +58,6 @@ pub(crate) fn search(
     shares: &Shares,
     bound: u64,
 ) -> Optimality {
-    if draft.layout.is_priced() {
-        walk(draft, rule, shares, 0, 0..INITIAL_RUNS);
-        return Optimality::BoundOnly;
-    }
     let is_ruled_out = is_ruled_out(draft.layout, shares);
     let enough = bound.saturating_add(bound / GAP_DIVISOR);
     let is_done = |draft: &PlacementDraft<'_>, most| {
@@ -108,15 +104,14 @@ fn walk(
     if targets.is_empty() || replicas.is_empty() {
         return;
     }
-    let mean = replicas.iter().map(|it| u128::from(draft.layout.price(*it))).sum::<u128>()
+    let mean = replicas.iter().map(|it| u128::from(draft.bytes(*it))).sum::<u128>()
         / replicas.len() as u128;
-    let unit_cost = unit_cost(draft, &replicas);
+
     let best = (shares.total_violation(&draft.held), draft.moved);
     let (at, draws, penalty) = (draft.planned.clone(), SplitMix::default(), INITIAL_PENALTY);
     let attempts =
         (replicas.len() * ATTEMPTS_PER_REPLICA).clamp(*ATTEMPTS.start(), *ATTEMPTS.end());
-    let mut walk =
-        LocalSearch { draft, rule, shares, targets, replicas, draws, penalty, unit_cost, best, at };
+    let mut walk = LocalSearch { draft, rule, shares, targets, replicas, draws, penalty, best, at };
     for run in runs {
         if walk.best.0 == 0 && walk.best.1 <= enough {
             break;
@@ -128,20 +123,6 @@ fn walk(
     }
 }
 
-/// The fixed-point scale of `unit_cost`.
-const SCALE: i128 = 1 << 16;
-
-/// The average move cost per unit of replica size, times [`SCALE`]. The cost is 1 unless the layout sets move costs.
-fn unit_cost(draft: &PlacementDraft<'_>, replicas: &[usize]) -> i128 {
-    let sum =
-        |of: &dyn Fn(usize) -> u64| replicas.iter().map(|it| i128::from(of(*it))).sum::<i128>();
-    if draft.layout.is_priced() {
-        sum(&|it| draft.layout.price(it)) * SCALE / sum(&|it| draft.bytes(it)).max(1)
-    } else {
-        SCALE
-    }
-}
-
 struct LocalSearch<'a, 'b> {
     draft: &'a mut PlacementDraft<'b>,
     rule: &'a SeparationRule,
@@ -150,8 +131,6 @@ struct LocalSearch<'a, 'b> {
     replicas: Vec<usize>,
     draws: SplitMix,
     penalty: i128,
-    /// The factor that converts imbalance into move cost, multiplied by [`SCALE`].
-    unit_cost: i128,
     /// The imbalance and the bytes moved of the best placement so far. `at` has each replica's member in that placement.
     best: (u128, u64),
     at: Vec<u32>,
@@ -239,7 +218,7 @@ impl LocalSearch<'_, '_> {
             return None;
         }
         let worse = self.violation(members) - before;
-        let outside = worse * self.unit_cost / SCALE;
+        let outside = worse;
         let cost = i128::from(self.draft.moved) - i128::from(moved) + self.penalty * outside / 16;
         if cost > threshold {
             self.undo(&back[..count]);

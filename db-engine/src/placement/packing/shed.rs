@@ -4,19 +4,16 @@ use crate::placement::packing::draft::PlacementDraft;
 
 /// Selects replicas that total about `quota` bytes, as indexes into `replicas`, which is sorted largest first.
 ///
-/// Repeatedly takes the largest replica that fits, or the cheapest if moves are priced. If the total is below `minimum`, adds a
+/// Repeatedly takes the largest replica that fits. If the total is below `minimum`, adds a
 /// replica or substitutes a larger one, whichever overshoots least. Only replicas that satisfy `can_move` are selected.
 pub(crate) fn shed(
     draft: &PlacementDraft<'_>,
     replicas: &[u32],
-    (quota, minimum): (u64, u64),
+    quota: u64,
+    minimum: u64,
     can_move: impl Fn(u32) -> bool,
 ) -> Vec<usize> {
-    let mut chosen = if draft.layout.is_priced() {
-        cheapest(draft, replicas, quota, &can_move)
-    } else {
-        largest(draft, replicas, quota, &can_move)
-    };
+    let mut chosen = largest(draft, replicas, quota, &can_move);
     let bytes = |at: &usize| draft.bytes(replicas[*at] as usize);
     let shortfall = minimum.saturating_sub(chosen.iter().map(bytes).sum());
     if shortfall > 0 {
@@ -89,25 +86,4 @@ fn overshoot(
             }
         }
     }
-}
-
-/// Selects replicas to send within a byte quota, lowest move cost per byte first.
-fn cheapest(
-    draft: &PlacementDraft<'_>,
-    replicas: &[u32],
-    quota: u64,
-    can_move: impl Fn(u32) -> bool,
-) -> Vec<usize> {
-    let replica = |at: usize| replicas[at] as usize;
-    let mut order = draft.layout.cheapest_first(0..replicas.len(), replica);
-    let mut remaining = quota;
-    order.retain(|at| {
-        if !can_move(replicas[*at]) {
-            return false;
-        }
-        let rest = remaining.checked_sub(draft.bytes(replica(*at)));
-        remaining = rest.unwrap_or(remaining);
-        rest.is_some()
-    });
-    order
 }

@@ -9,7 +9,7 @@ use db_engine::placement::layout::{Layout, MoveRole, RegionKind};
 use db_engine::placement::rounds::Rounds;
 use db_engine::placement::separation::Separation;
 use db_engine::placement::separation_loss::SeparationLoss;
-use db_engine::placement::split::split_by_size;
+use db_engine::placement::split;
 use tsinfra_model::stack::Cluster;
 
 use crate::desired::{DesiredCluster, DesiredPool};
@@ -154,8 +154,5 @@ pub fn groups_to_split(context: &RegionContext<'_>, receivers: &BTreeSet<&String
     if !has_joining && !has_underfilled_member(&layout) || is_balanced(SPLIT_THRESHOLD) {
         return Vec::new();
     }
-    let members = layout.members().len();
-    let cuts =
-        split_by_size(&layout, balance_goal(&layout, TOLERANCE), members).map(|split| split.cuts);
-    cuts.unwrap_or_default().into_iter().map(|cut| cut.group).collect()
+    split::groups_to_split(&layout, balance_goal(&layout, TOLERANCE), layout.members().len())
 }
