@@ -18,21 +18,9 @@ pub struct Certificate {
     pub emptiest: u64,
     /// The indices of the members whose load is still outside its allowed range after the moves.
     pub outside: Vec<u32>,
-    pub proof: Optimality,
+
     /// What prevented a perfect result. Set if members remain unbalanced or if more than `bound` bytes move.
     pub obstacle: Option<BalanceObstacle>,
-}
-
-/// What has been proven about the optimality of a set of replica moves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Optimality {
-    /// The moves balance all members with the fewest bytes possible: they meet the lower bound, or the search was exhaustive.
-    Optimal,
-    /// The moves may not be optimal. Only the lower bound on the bytes to move is proven.
-    BoundOnly,
-    /// No set of moves can balance all members, as shown by the replica sizes or an exhaustive search. Any returned moves only
-    /// reduce the imbalance.
-    Impossible,
 }
 
 impl Certificate {
@@ -49,10 +37,8 @@ impl Certificate {
                 outside.push(to_u32(index));
             }
         }
-        let is_optimal = outside.is_empty() && draft.moved == bound;
-        let proof = if is_optimal { Optimality::Optimal } else { Optimality::BoundOnly };
         let emptiest = emptiest.min(fullest);
-        Self { bound, moved: draft.moved, fullest, emptiest, outside, proof, obstacle: None }
+        Self { bound, moved: draft.moved, fullest, emptiest, outside, obstacle: None }
     }
 }
 

@@ -4,16 +4,15 @@
 //! deficit (Graham 1969). A lower bound is computed first, so each result states its maximum distance from the optimum.
 
 use super::ReplicaMove;
-use super::certificate::{Certificate, InsufficientCapacity, Optimality};
+use super::certificate::{Certificate, InsufficientCapacity};
 use super::layout::{Layout, MoveRole};
 use super::obstacle::BalanceObstacle;
 use super::packing::draft::PlacementDraft;
-use super::packing::exact::holders::assign_holders;
-use super::packing::exact::is_ruled_out;
+
 use super::packing::quotas::TransferQuotas;
 use super::packing::repair::{PackingRepair, insert_incoming};
 use super::packing::replica_index::ReplicaIndex;
-use super::packing::search::{MAX_REPLICAS, search};
+use super::packing::search;
 use super::packing::shed::shed;
 use super::packing::targets::{TargetAvailability, TargetQueue};
 use super::separation::{Separation, SeparationRule};
@@ -40,8 +39,7 @@ pub struct PlacementOutcome {
 /// empty, and planning again after the moves yields no moves.
 ///
 /// Time: sorting the source members' replicas, plus `moves × log members`, once per zone. Up to about 20,000 replicas, a local
-/// search improves the result. With at most 64 groups and 400 replicas, an exact search finds the optimum or proves that no
-/// balance exists. [`Certificate::proof`] shows whether that search finished, and [`Certificate::bound`] is the lower bound.
+/// search improves the result. [`Certificate::bound`] is a lower bound on the bytes to move.
 ///
 /// All replicas of a group count as its largest replica, also in the certificate. They hold the same data, and size differences
 /// vanish with the next compaction or copy. Plans therefore ignore such differences, and a target has room whichever replica is
@@ -56,19 +54,13 @@ pub fn fill(
     let uniform = layout.with_uniform_sizes();
     let layout = uniform.as_ref().unwrap_or(layout);
     let limits = FillLimits::new(layout, goal)?;
-    let (mut draft, mut proof) = fill_once(layout, goal, &limits);
+    let mut draft = fill_once(layout, goal, &limits);
     if limits.shares.total_violation(&draft.held) > 0 || !FillLimits::are_stable(layout) {
-        let moved = draft.moved;
         draft = fill_until_stable(layout, draft, goal, &limits);
-        let is_balanced = limits.shares.total_violation(&draft.held) == 0;
-        if proof == Optimality::Optimal && (draft.moved != moved || !is_balanced) {
-            proof = Optimality::BoundOnly;
-        }
     }
-    let certificate = Certificate::new(&draft, &limits.shares, limits.quotas.bound);
     let bound = limits.quotas.bound;
-    let obstacle = BalanceObstacle::find(&draft, &limits.rule, &limits.shares, (bound, proof));
-    let certificate = Certificate { proof, obstacle, ..certificate };
+    let obstacle = BalanceObstacle::find(&draft, &limits.rule, &limits.shares, bound);
+    let certificate = Certificate { obstacle, ..Certificate::new(&draft, &limits.shares, bound) };
     Ok(PlacementOutcome { moves: draft.moves(), certificate })
 }
 
@@ -101,11 +93,11 @@ fn fill_once<'a>(
     layout: &'a Layout,
     goal: PlacementGoal,
     limits: &FillLimits,
-) -> (PlacementDraft<'a>, Optimality) {
+) -> PlacementDraft<'a> {
     let FillLimits { rule, shares, quotas } = limits;
     let mut draft = PlacementDraft::new(layout);
     if quotas.bound == 0 {
-        return (draft, Optimality::Optimal);
+        return draft;
     }
     let before = shares.total_violation(&draft.held);
     let may_give = |member: u32| layout.member(member).move_role != MoveRole::Frozen;
@@ -120,18 +112,9 @@ fn fill_once<'a>(
         zones_are_isolated: shares.partitions.len() > 1,
     }
     .run(&mut draft, &mut arrived);
-    let is_balanced = |draft: &PlacementDraft<'_>| shares.total_violation(&draft.held) == 0;
-    let proof = if layout.replica_count() <= MAX_REPLICAS {
-        search(&mut draft, rule, shares, quotas.bound)
-    } else if is_balanced(&draft) && draft.moved == quotas.bound {
-        Optimality::Optimal
-    } else if !is_balanced(&draft) && is_ruled_out(layout, shares) {
-        Optimality::Impossible
-    } else {
-        Optimality::BoundOnly
-    };
+    search::improve(&mut draft, rule, shares, quotas.bound);
     let is_improved = shares.total_violation(&draft.held) < before;
-    (if is_improved { draft } else { PlacementDraft::new(layout) }, proof)
+    if is_improved { draft } else { PlacementDraft::new(layout) }
 }
 
 /// Repeats passes on the result until nothing moves, so that planning again after an apply yields no moves.
@@ -145,7 +128,7 @@ fn fill_until_stable<'a>(
         let mut applied = layout.clone();
         applied.apply_moves(&draft.moves());
         let Ok(next) = FillLimits::new(&applied, goal) else { break };
-        let (further, _) = fill_once(&applied, goal, &next);
+        let further = fill_once(&applied, goal, &next);
         let Some(merged) = merge_drafts(layout, &further, &limits.rule) else { break };
         let (now, then) = (
             limits.shares.total_violation(&draft.held),
@@ -171,7 +154,7 @@ fn merge_drafts<'a>(
         if second.planned[replicas.clone()] == *layout.holders(group) {
             continue;
         }
-        assign_holders(&mut draft, group, &second.planned[replicas]);
+        draft.assign_holders(group, &second.planned[replicas]);
         if !draft.is_valid(rule, group) {
             return None;
         }

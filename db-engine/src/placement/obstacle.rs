@@ -1,6 +1,5 @@
 //! Explains why a rebalance moves more bytes than the theoretical minimum, or leaves members with too much or too little data.
 
-use super::certificate::Optimality;
 use super::evacuate::ConflictCounts;
 use super::layout::MoveRole;
 use super::packing::draft::PlacementDraft;
@@ -12,7 +11,8 @@ use crate::wording::format_permille;
 /// The reason that no better placement was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BalanceObstacle {
-    pub proof: Optimality,
+    /// True if the replica sizes prove that no set of moves can balance all members.
+    pub is_impossible: bool,
     /// The number of members that still hold too much or too little data after the moves.
     pub outside: usize,
     /// The member whose data is furthest above or below its allowed range.
@@ -48,7 +48,7 @@ impl BalanceObstacle {
         draft: &PlacementDraft<'_>,
         rule: &SeparationRule,
         shares: &Shares,
-        (bound, proof): (u64, Optimality),
+        bound: u64,
     ) -> Option<Self> {
         let imbalance = |index: u32| shares.violation(index as usize, draft.held[index as usize]);
         let outside = || draft.layout.member_indexes().filter(|index| imbalance(*index) > 0);
@@ -59,26 +59,22 @@ impl BalanceObstacle {
         // Ties go to the first member.
         let worst = outside().rev().max_by_key(|index| imbalance(*index));
         let worst = worst.map(|member| UnbalancedMember::new(draft, rule, shares, member));
-        Some(Self { proof, outside: count, worst })
+        let is_impossible = count > 0 && shares.are_unreachable(draft.layout);
+        Some(Self { is_impossible, outside: count, worst })
     }
 
     /// Explains briefly why no better placement was found. `name` formats a member, and `group` formats a region group.
     pub fn describe(&self, name: impl Fn(u32) -> String, group: impl Fn(u32) -> String) -> String {
         let Some(worst) = &self.worst else {
-            let found = match self.proof {
-                Optimality::Optimal => "No smaller set of moves can balance the members",
-                Optimality::BoundOnly | Optimality::Impossible => {
-                    "tsinfra found no smaller set of moves"
-                }
-            };
-            return format!("Only whole replicas can move, and only to eligible members. {found}.");
+            return "Only whole replicas can move, and only to eligible members. tsinfra found no \
+                    smaller set of moves."
+                .to_owned();
         };
         let members = if self.outside == 1 { "member remains" } else { "members remain" };
-        let head = match self.proof {
-            Optimality::Impossible => "No set of moves can balance all members",
-            Optimality::BoundOnly | Optimality::Optimal => {
-                "tsinfra found no set of moves that balances all members"
-            }
+        let head = if self.is_impossible {
+            "No set of moves can balance all members"
+        } else {
+            "tsinfra found no set of moves that balances all members"
         };
         format!("{head}: {} {members} unbalanced. {}", self.outside, worst.describe(name, group))
     }

@@ -2,7 +2,7 @@
 
 pub(crate) mod chain;
 pub(crate) mod draft;
-pub(crate) mod exact;
+
 pub(crate) mod level;
 pub(crate) mod quotas;
 pub(crate) mod repair;

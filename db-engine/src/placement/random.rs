@@ -20,6 +20,11 @@ impl SplitMix {
         usize::try_from(splitmix(&mut self.0) % bound.max(1) as u64).unwrap_or(0)
     }
 
+    /// A random element of a non-empty list.
+    pub(crate) fn pick<T: Copy>(&mut self, list: &[T]) -> T {
+        list[self.below(list.len())]
+    }
+
     /// Up to `count` random items, in random order.
     pub(crate) fn sample<T: Copy>(&mut self, items: &[T], count: usize) -> Vec<T> {
         let mut all = items.to_vec();

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ReplicaMove;
-use super::certificate::{Certificate, Optimality};
+use super::certificate::Certificate;
 use super::fill::PlacementOutcome;
 use super::layout::{Layout, MoveRole};
 use super::packing::draft::PlacementDraft;
@@ -62,7 +62,7 @@ pub fn separate(layout: &Layout, widest: FailureDomain) -> SeparationRepair {
         fullest,
         emptiest,
         outside: Vec::new(),
-        proof: Optimality::BoundOnly,
+
         obstacle: None,
     };
     SeparationRepair { outcome: PlacementOutcome { moves, certificate }, groups, without_room }

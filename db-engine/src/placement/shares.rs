@@ -1,5 +1,6 @@
 //! Computes each member's fair share of bytes: proportional to its weight, and limited by its capacity and by zone separation.
 
+use super::gcd;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::layout::{Layout, LayoutMember, MoveRole};
@@ -106,9 +107,41 @@ impl Shares {
             partitions: ZoneLimits::new(layout, held, separation).partitions(layout),
         })
     }
-}
 
-impl Shares {
+    /// Whether the replica sizes alone make a balance impossible. Time: linear in the replicas.
+    ///
+    /// That is the case if a replica exceeds every member's limit, or if no multiple of the sizes'
+    /// common divisor fits the limits of one member or of all members together.
+    pub(super) fn are_unreachable(&self, layout: &Layout) -> bool {
+        let is_active = |member: &usize| layout.members()[*member].move_role != MoveRole::Frozen;
+        let members = || (0..self.hi.len()).filter(is_active);
+        let most = members().map(|member| self.hi[member]).max().unwrap_or(0);
+        let (mut unit, mut total) = (0, 0_u128);
+        for (holder, bytes) in layout.all_holders().iter().zip(layout.all_bytes()) {
+            if !is_active(&(*holder as usize)) {
+                continue;
+            }
+            if *bytes > most {
+                return true;
+            }
+            unit = gcd(unit, *bytes);
+            total += u128::from(*bytes);
+        }
+        if unit == 0 {
+            return false;
+        }
+        let (mut lower, mut upper) = (0_u128, 0_u128);
+        for member in members() {
+            let (least, most) = (self.lo[member].div_ceil(unit), self.hi[member] / unit);
+            if least > most {
+                return true;
+            }
+            lower += u128::from(least);
+            upper += u128::from(most);
+        }
+        !(lower..=upper).contains(&(total / u128::from(unit)))
+    }
+
     /// The bytes by which `held` exceeds a member's allowed maximum.
     pub(super) fn excess(&self, index: usize, held: u64) -> u64 {
         held.saturating_sub(self.hi[index])

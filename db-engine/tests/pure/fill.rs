@@ -1,6 +1,5 @@
 //! Properties of rebalancing, compared with the exact optimum on small instances.
 
-use db_engine::placement::certificate::Optimality;
 use db_engine::placement::fill::{PlacementGoal, PlacementOutcome, fill};
 use db_engine::placement::layout::{Group, Layout, LayoutMember, MoveRole, RegionKind, Replica};
 use db_engine::placement::obstacle::UnbalancedMember;
@@ -121,41 +120,38 @@ fn assert_idempotent(layout: &Layout, wanted: PlacementGoal, found: &PlacementOu
     assert_eq!(again.moves, [], "{layout:?} {found:?} {:?}", again.certificate);
 }
 
-/// Describes how a result falls short of the known optimum, if it does.
-fn fault(one: &CorpusCase, found: &PlacementOutcome) -> Option<String> {
-    let certificate = &found.certificate;
-    let (is_inside, moved) = (certificate.outside.is_empty(), certificate.moved);
-    if one.is_uneven {
-        return (!is_inside).then(|| "not inside of its own limits".to_owned());
-    }
-    let Some(optimum) = one.optimum else {
-        return (certificate.proof != Optimality::Impossible).then(|| "not proven".to_owned());
-    };
-    if !is_inside || certificate.proof == Optimality::Impossible {
-        return Some(format!("not inside: {:?}", certificate.outside));
-    }
-    let is_exact = certificate.proof != Optimality::Optimal || moved == optimum;
-    let is_near = moved >= optimum && moved * 100 <= optimum * 101;
-    (!is_near || !is_exact).then(|| format!("{moved} of {optimum}, {:?}", certificate.proof))
+/// Whether the certificate claims that no set of moves can balance the members.
+fn is_impossible(found: &PlacementOutcome) -> bool {
+    found.certificate.obstacle.as_ref().is_some_and(|obstacle| obstacle.is_impossible)
 }
 
+/// The search has no guarantee for a single case, so this checks the total. It may miss a balance
+/// only with a tolerance far below the 10% that plans use.
 #[test]
-fn corpus_is_within_one_percent_of_optimum() {
-    let (all, mut faults, mut optimal, mut impossible) = (load_corpus(), Vec::new(), 0, 0);
-    for one in all.iter().step_by(crate::config::sample_stride()) {
-        let found = fill(&one.layout, one.wanted).unwrap();
-        assert_valid(&one.layout, one.wanted.separation, &found);
-        faults.extend(fault(one, &found).map(|fault| format!("{}: {fault}", one.name)));
-        optimal += usize::from(found.certificate.proof == Optimality::Optimal);
-        impossible += usize::from(found.certificate.proof == Optimality::Impossible);
+fn corpus_is_within_three_percent_of_optimum() {
+    let (all, mut unbalanced, mut moved, mut least) = (load_corpus(), Vec::new(), 0, 0);
+    for case in all.iter().step_by(crate::config::sample_stride()) {
+        let found = fill(&case.layout, case.wanted).unwrap();
+        assert_valid(&case.layout, case.wanted.separation, &found);
+        let (name, is_balanced) = (&case.name, found.certificate.outside.is_empty());
+        match case.optimum {
+            _ if case.is_uneven => assert!(is_balanced, "{name}"),
+            None => assert!(!is_balanced, "{name}"),
+            Some(optimum) if is_balanced => {
+                assert!(found.certificate.moved >= optimum, "{name}");
+                assert!(found.certificate.bound <= optimum, "{name}");
+                (moved, least) = (moved + found.certificate.moved, least + optimum);
+            }
+            Some(_) => {
+                assert!(!is_impossible(&found) && case.wanted.tolerance <= 50, "{name}");
+                unbalanced.push(name);
+            }
+        }
     }
-    assert!(faults.is_empty(), "{faults:#?}");
-    let uneven = all.iter().filter(|it| it.is_uneven).count();
+    assert!(moved * 100 <= least * 103, "{moved} of {least}");
+    assert!(unbalanced.len() <= 5, "{unbalanced:#?}");
+    let uneven = all.iter().filter(|case| case.is_uneven).count();
     assert_eq!((all.len(), uneven), (177, 10));
-    if crate::config::runs_all_cases() {
-        assert_eq!(impossible, 17);
-        assert!(optimal >= 110, "{optimal}");
-    }
 }
 
 #[test]
@@ -251,13 +247,9 @@ fn check_properties(layout: &Layout, wanted: PlacementGoal) {
     let layout = &with_uniform_sizes(layout);
     let certificate = &found.certificate;
     assert_valid(layout, wanted.separation, &found);
-    match certificate.proof {
-        Optimality::Optimal => assert!(certificate.outside.is_empty(), "{certificate:?}"),
-        Optimality::Impossible => assert!(!certificate.outside.is_empty(), "{certificate:?}"),
-        Optimality::BoundOnly => {}
-    }
     if certificate.outside.is_empty() {
         assert!(certificate.moved >= certificate.bound, "{certificate:?}");
+        assert!(!is_impossible(&found), "{certificate:?}");
     }
     if certificate.bound == 0 {
         assert_eq!(found.moves, []);
@@ -373,7 +365,7 @@ proptest! {
     }
 
     #[test]
-    fn exact_search_matches_brute_force(
+    fn tiny_layouts_match_brute_force(
         layout in tiny_layouts(), tolerance in 0..600_u32, differ in prop::option::of(1..500_u64),
     ) {
         let input = differ.map_or_else(|| layout.clone(), |most| with_varied_sizes(&layout, most));
@@ -386,9 +378,9 @@ proptest! {
         match brute_force_minimum(&layout, lo, hi) {
             Some(brute_force_minimum) => {
                 prop_assert_eq!(found.certificate.moved, brute_force_minimum);
-                prop_assert_eq!(found.certificate.proof, Optimality::Optimal);
+                prop_assert!(found.certificate.outside.is_empty());
             }
-            None => prop_assert_eq!(found.certificate.proof, Optimality::Impossible),
+            None => prop_assert!(!found.certificate.outside.is_empty()),
         }
         assert_idempotent(&input, PlacementGoal { separation: Separation::Members, tolerance }, &found);
     }

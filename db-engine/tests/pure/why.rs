@@ -114,7 +114,7 @@ fn only_whole_replicas_move() {
     let layout = layout(2, &[(&[0], 11), (&[0], 5), (&[0], 3)]);
     assert_eq!(
         obstacle(&layout, Separation::Members, 200),
-        "Only whole replicas can move, and only to eligible members. No smaller set of moves can balance the members."
+        "Only whole replicas can move, and only to eligible members. tsinfra found no smaller set of moves."
     );
 }
 
@@ -136,7 +136,8 @@ fn each_obstacle_is_counted() {
     layout.set_move_role(3, MoveRole::Frozen);
     assert_eq!(
         obstacle(&layout, Separation::Members, 10),
-        "No set of moves can balance all members: 3 members remain unbalanced. d2 has 58.0% of its fair share. \
+        "tsinfra found no set of moves that balances all members: 3 members remain unbalanced. \
+         d2 has 58.0% of its fair share. \
          Of 6 possible moves to this member, 2 would only shift the imbalance to another member, \
          4 would put two replicas of a group on one member. The smallest replica that is too large to help is \
          region 2 (64.5% of the fair share)."

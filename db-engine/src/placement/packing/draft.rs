@@ -1,7 +1,7 @@
 //! A placement under construction: the planned member of each replica, and the resulting loads.
 
 use crate::placement::ReplicaMove;
-use crate::placement::layout::{Layout, MoveRole};
+use crate::placement::layout::{Layout, LayoutMember, MoveRole};
 use crate::placement::separation::{SeparationRule, TargetConflict};
 
 /// A layout with planned moves applied.
@@ -87,6 +87,40 @@ impl<'a> PlacementDraft<'a> {
     pub(crate) fn assign_all(&mut self, planned: &[u32]) {
         for (replica, to) in planned.iter().enumerate() {
             self.assign(replica, *to);
+        }
+    }
+
+    /// Assigns a group with equal-sized replicas to `holders`. Existing holders keep their replica.
+    /// New holders receive one from the same host if possible, then from the same zone, so that no
+    /// order of the moves reduces separation below that of the start or the end.
+    pub(crate) fn assign_holders(&mut self, group: u32, holders: &[u32]) {
+        let layout = self.layout;
+        let origins = layout.holders(group);
+        let mut incoming: Vec<u32> =
+            holders.iter().filter(|holder| !origins.contains(holder)).copied().collect();
+        incoming.sort_unstable();
+        let mut outgoing: Vec<usize> = Vec::new();
+        for (replica, origin) in layout.replicas(group).zip(origins) {
+            if holders.contains(origin) {
+                self.assign(replica, *origin);
+            } else {
+                outgoing.push(replica);
+            }
+        }
+        let preferences: [fn(&LayoutMember, &LayoutMember) -> bool; 3] = [
+            |from, to| from.host == to.host && from.zone == to.zone,
+            |from, to| from.zone == to.zone,
+            |_, _| true,
+        ];
+        for is_near in preferences {
+            outgoing.retain(|replica| {
+                let from = layout.member(self.origin(*replica));
+                let at = incoming.iter().position(|to| is_near(from, layout.member(*to)));
+                if let Some(at) = at {
+                    self.assign(*replica, incoming.remove(at));
+                }
+                at.is_none()
+            });
         }
     }
 

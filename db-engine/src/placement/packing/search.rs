@@ -1,254 +1,199 @@
 //! Local search that improves the packed placement when replicas are few and large.
 //!
-//! It uses threshold accepting (Dueck and Scheuer 1990), a form of annealing without logarithms: a change is accepted if its cost
-//! is below a threshold that falls to zero. Integer arithmetic and a fixed random sequence make the result deterministic.
+//! It uses threshold accepting (Dueck and Scheuer 1990), a form of annealing without logarithms: a
+//! change is accepted if its cost is below a threshold that falls to zero. Integer arithmetic and a
+//! fixed random sequence make the result deterministic.
 
-use crate::placement::certificate::Optimality;
+use std::ops::RangeInclusive;
+
 use crate::placement::layout::MoveRole;
 use crate::placement::packing::draft::PlacementDraft;
-use crate::placement::packing::exact::{is_ruled_out, neighbourhood, solve_layout};
 use crate::placement::random::SplitMix;
 use crate::placement::separation::SeparationRule;
 use crate::placement::shares::Shares;
 
-/// Local search is skipped above this many replicas, because greedy placement is then within 0.1% of the lower bound.
-pub(crate) const MAX_REPLICAS: usize = 20_000;
+/// The search is skipped above this many replicas, because greedy placement is then within 0.1% of
+/// the lower bound.
+const MAX_REPLICAS: usize = 20_000;
 
-/// The number of random changes tried per replica in one local search run. The total is clamped to `ATTEMPTS`.
-const ATTEMPTS_PER_REPLICA: usize = 600;
-const ATTEMPTS: std::ops::RangeInclusive<usize> = 100_000..=2_000_000;
+/// The number of random changes tried per replica in one run. The total is clamped to `ATTEMPTS`.
+const ATTEMPTS_PER_REPLICA: usize = 150;
+const ATTEMPTS: RangeInclusive<usize> = 25_000..=500_000;
 
-/// The maximum number of local search runs. Each run starts from the best placement so far, with half the previous run's initial
-/// threshold for accepting worse changes. That threshold resets every `COOLING_CYCLE` runs.
-const RUNS: usize = 8;
-const COOLING_CYCLE: usize = 4;
+/// The maximum number of runs, each from the best placement so far. Many short runs miss the
+/// optimum by less than a few long ones.
+const RUNS: usize = 16;
 
-/// The range of the penalty per byte of imbalance, in sixteenths of a moved byte. The penalty rises while members are unbalanced
-/// and falls otherwise, which keeps the search near the feasible boundary (strategic oscillation, Glover 1989).
-const PENALTY: std::ops::RangeInclusive<i128> = 20..=320;
+/// The number of runs if no balance exists, and the search can only reduce the imbalance.
+const RUNS_WITHOUT_BALANCE: usize = 4;
+
+/// The range of the penalty per byte of imbalance, in sixteenths of a moved byte. The penalty rises
+/// while members are unbalanced and falls otherwise, which keeps the search near the feasible
+/// boundary (strategic oscillation, Glover 1989).
+const PENALTY: RangeInclusive<i128> = 12..=160;
 const INITIAL_PENALTY: i128 = 40;
 
-/// The number of attempted changes after which the local search adjusts its penalty for imbalance.
-const PENALTY_INTERVAL: usize = 200;
+/// The number of attempted changes between adjustments of the penalty and the threshold.
+const ATTEMPTS_PER_STAGE: usize = 200;
 
-/// The number of local search runs before the exact search starts. Their result gives the exact search an upper bound.
-const INITIAL_RUNS: usize = 2;
+/// The search stops once the bytes moved are within `bound / GAP_DIVISOR` of their lower bound.
+const GAP_DIVISOR: u64 = 200;
 
-/// With at most this many replicas, local search is not resumed after the exact search, because it finds no improvement.
-const FEW_REPLICAS: usize = 300;
-
-/// The search stops once the bytes moved exceed their lower bound by at most the bound divided by this value.
-const GAP_DIVISOR: u64 = 1000;
-
-/// With many replicas, local search is slow, so it stops within `bound / LARGE_GAP_DIVISOR` bytes of the lower bound.
-const LARGE_GAP_DIVISOR: u64 = 200;
-
-/// The step budget for optimizing a few members at a time exactly.
-const NEIGHBOURHOOD_STEPS: u64 = 40_000_000;
-
-/// The step budget for finding any balanced placement before the exact search. A known solution lets that search prune more.
-const FEASIBILITY_STEPS: u64 = 3_000_000;
-
-/// Minimizes the bytes moved, with members within their limits or as close as possible. Runs the local search, then the exact
-/// search. If that exceeds its budget, optimizes a few members at a time and resumes the local search. Priced layouts use only
-/// the local search. `bound` is a lower bound on the bytes moved.
-pub(crate) fn search(
+/// Reduces the imbalance, and then the bytes moved. The draft never gets worse. `bound` is a lower
+/// bound on the bytes moved.
+pub(crate) fn improve(
     draft: &mut PlacementDraft<'_>,
     rule: &SeparationRule,
     shares: &Shares,
     bound: u64,
-) -> Optimality {
-    let is_ruled_out = is_ruled_out(draft.layout, shares);
-    let enough = bound.saturating_add(bound / GAP_DIVISOR);
-    let is_done = |draft: &PlacementDraft<'_>, most| {
-        draft.moved <= most && shares.total_violation(&draft.held) == 0
-    };
-    let is_few = draft.planned.len() <= FEW_REPLICAS;
-    let walk_goal = if is_few { enough } else { bound.saturating_add(bound / LARGE_GAP_DIVISOR) };
-    walk(draft, rule, shares, walk_goal, 0..INITIAL_RUNS);
-    if is_done(draft, bound) {
-        return Optimality::Optimal;
-    }
-    if shares.total_violation(&draft.held) > 0 && !is_ruled_out {
-        neighbourhood::improve(draft, rule, shares, u64::MAX, FEASIBILITY_STEPS);
-    }
-    let proof =
-        if is_ruled_out { Optimality::Impossible } else { solve_layout(draft, rule, shares) };
-    if proof == Optimality::BoundOnly && !is_done(draft, enough) {
-        neighbourhood::improve(draft, rule, shares, enough, NEIGHBOURHOOD_STEPS);
-        if !is_few {
-            walk(draft, rule, shares, walk_goal, INITIAL_RUNS..RUNS);
-        }
-    }
-    if is_done(draft, bound) { Optimality::Optimal } else { proof }
-}
-
-/// Runs the local search, and stops early once a feasible placement moves at most `enough`.
-fn walk(
-    draft: &mut PlacementDraft<'_>,
-    rule: &SeparationRule,
-    shares: &Shares,
-    enough: u64,
-    runs: std::ops::Range<usize>,
 ) {
-    let targets: Vec<u32> = draft
-        .layout
-        .member_indexes()
-        .filter(|index| draft.layout.member(*index).move_role == MoveRole::Balanced)
-        .collect();
-    let may_move = |replica: &usize| {
-        draft.layout.member(draft.origin(*replica)).move_role != MoveRole::Frozen
-            && draft.bytes(*replica) > 0
-    };
-    let replicas: Vec<usize> = (0..draft.planned.len()).filter(may_move).collect();
+    let layout = draft.layout;
+    if layout.replica_count() > MAX_REPLICAS {
+        return;
+    }
+    let accepts = |member: &u32| layout.member(*member).move_role == MoveRole::Balanced;
+    let targets: Vec<u32> = layout.member_indexes().filter(accepts).collect();
+    let replicas: Vec<usize> =
+        (0..layout.replica_count()).filter(|replica| is_movable(draft, *replica)).collect();
     if targets.is_empty() || replicas.is_empty() {
         return;
     }
-    let mean = replicas.iter().map(|it| u128::from(draft.bytes(*it))).sum::<u128>()
-        / replicas.len() as u128;
-
-    let best = (shares.total_violation(&draft.held), draft.moved);
-    let (at, draws, penalty) = (draft.planned.clone(), SplitMix::default(), INITIAL_PENALTY);
+    let total: u64 = replicas.iter().map(|replica| draft.bytes(*replica)).sum();
+    let mean_size = i128::from(total / replicas.len() as u64);
     let attempts =
         (replicas.len() * ATTEMPTS_PER_REPLICA).clamp(*ATTEMPTS.start(), *ATTEMPTS.end());
-    let mut walk = LocalSearch { draft, rule, shares, targets, replicas, draws, penalty, best, at };
-    for run in runs {
-        if walk.best.0 == 0 && walk.best.1 <= enough {
+    let runs = if shares.are_unreachable(layout) { RUNS_WITHOUT_BALANCE } else { RUNS };
+    let good_enough = SearchScore { violation: 0, moved: bound + bound / GAP_DIVISOR };
+    let score = SearchScore { violation: shares.total_violation(&draft.held), moved: draft.moved };
+    let (random, penalty) = (SplitMix::default(), INITIAL_PENALTY);
+    let mut search = LocalSearch { draft, rule, shares, targets, replicas, random, penalty, score };
+    for run in 0..runs {
+        if search.score <= good_enough {
             break;
         }
-        walk.run(
-            attempts,
-            i128::try_from(mean).unwrap_or(i128::MAX) / (1 << (run % COOLING_CYCLE)),
-        );
+        search.run(attempts, mean_size >> (run % 2));
     }
+}
+
+fn is_movable(draft: &PlacementDraft<'_>, replica: usize) -> bool {
+    draft.layout.member(draft.origin(replica)).move_role != MoveRole::Frozen
+        && draft.bytes(replica) > 0
+}
+
+/// The quality of a placement. Lower is better, and balance comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct SearchScore {
+    /// The total bytes by which members are outside their limits.
+    violation: u128,
+    moved: u64,
+}
+
+/// A change of the member that a replica is planned for.
+#[derive(Clone, Copy)]
+struct TargetChange {
+    replica: usize,
+    from: u32,
+    to: u32,
 }
 
 struct LocalSearch<'a, 'b> {
     draft: &'a mut PlacementDraft<'b>,
     rule: &'a SeparationRule,
     shares: &'a Shares,
+    /// The members that accept replicas.
     targets: Vec<u32>,
+    /// The replicas that may move.
     replicas: Vec<usize>,
-    draws: SplitMix,
+    random: SplitMix,
     penalty: i128,
-    /// The imbalance and the bytes moved of the best placement so far. `at` has each replica's member in that placement.
-    best: (u128, u64),
-    at: Vec<u32>,
+    /// The score of `draft`.
+    score: SearchScore,
 }
 
 impl LocalSearch<'_, '_> {
+    /// Tries random changes under a falling threshold, and returns to the best placement found.
     fn run(&mut self, attempts: usize, initial_threshold: i128) {
-        let mut violation = self.shares.total_violation(&self.draft.held);
-        for step in 0..attempts {
-            if step % PENALTY_INTERVAL == 0 {
-                self.set_penalty(violation > 0);
-            }
-            let left = (attempts - step) as i128;
-            let threshold = initial_threshold * left / attempts as i128 * left / attempts as i128;
-            let change = if self.draws.below(2) == 0 { self.relocation() } else { self.exchange() };
-            let Some(change) = change else { continue };
-            let worse = self.attempt(&change, threshold);
-            let Some(worse) = worse else { continue };
-            violation = violation.saturating_add_signed(worse);
-            let here = (violation, self.draft.moved);
-            if here < self.best {
-                self.best = here;
-                self.at.clone_from(&self.draft.planned);
-            }
-        }
-        for replica in 0..self.at.len() {
-            let to = self.at[replica];
-            if self.draft.planned[replica] != to {
-                self.draft.assign(replica, to);
+        let (mut best_score, mut best) = (self.score, self.draft.planned.clone());
+        let stages = (attempts / ATTEMPTS_PER_STAGE) as i128;
+        for left in (0..stages).rev() {
+            let is_balanced = self.score.violation == 0;
+            let penalty = if is_balanced { self.penalty * 7 / 8 } else { self.penalty * 9 / 8 + 1 };
+            self.penalty = penalty.clamp(*PENALTY.start(), *PENALTY.end());
+            let threshold = initial_threshold * left / stages * left / stages;
+            let mut moved = self.replicas.clone();
+            moved.retain(|replica| self.draft.is_moved(*replica));
+            for _ in 0..ATTEMPTS_PER_STAGE {
+                // A factor between 0 and 2, mostly small, lets a few costly changes through.
+                let factor = (self.random.below(1 << 16) as i128).pow(2);
+                self.try_random_change(&moved, (threshold * factor) >> 31);
+                if self.score < best_score {
+                    best_score = self.score;
+                    best.clone_from(&self.draft.planned);
+                }
             }
         }
+        self.draft.assign_all(&best);
+        self.score = best_score;
     }
 
-    fn set_penalty(&mut self, is_outside: bool) {
-        let next = if is_outside { self.penalty * 9 / 8 + 1 } else { self.penalty * 7 / 8 };
-        self.penalty = next.clamp(*PENALTY.start(), *PENALTY.end());
-    }
-
-    /// Proposes moving one replica to a random member or back to its original holder.
-    fn relocation(&mut self) -> Option<[(usize, u32); 2]> {
-        let replica = self.random_replica();
-        let home = self.draft.origin(replica);
-        let to = if self.draft.is_moved(replica) && self.draws.below(2) == 0 {
-            home
-        } else {
-            let at = self.draws.below(self.targets.len());
-            self.targets[at]
+    /// Tries to relocate one replica, or to put a second replica in its place. Most improvements
+    /// involve a replica that already moves, so the replicas in `moved` are drawn more often.
+    fn try_random_change(&mut self, moved: &[usize], threshold: i128) {
+        let moved = if moved.is_empty() { &self.replicas } else { moved };
+        let pool = if self.random.below(2) == 0 { moved } else { &self.replicas };
+        let replica = self.random.pick(pool);
+        let (home, from) = (self.draft.origin(replica), self.draft.planned[replica]);
+        let returns = from != home && self.random.below(2) == 0;
+        let (successor, returns) = match self.random.below(5) {
+            0 => {
+                let to = if returns { home } else { self.random.pick(&self.targets) };
+                return self.try_change(&[TargetChange { replica, from, to }], threshold);
+            }
+            1 => {
+                let siblings = self.draft.layout.replicas(self.draft.layout.group_of(replica));
+                (siblings.start + self.random.below(siblings.len()), true)
+            }
+            2 => (self.random.pick(moved), false),
+            _ => (self.random.pick(&self.replicas), returns),
         };
-        (self.draft.planned[replica] != to).then_some([(replica, to); 2])
+        if is_movable(self.draft, successor) {
+            let vacated = self.draft.planned[successor];
+            let first = TargetChange { replica, from, to: if returns { home } else { vacated } };
+            let second = TargetChange { replica: successor, from: vacated, to: from };
+            self.try_change(&[first, second], threshold);
+        }
     }
 
-    /// Proposes swapping two random replicas. A replica that has already moved may return to its original holder instead.
-    fn exchange(&mut self) -> Option<[(usize, u32); 2]> {
-        let (one, other) = (self.random_replica(), self.random_replica());
-        let there = self.draft.planned[other];
-        let to = if self.draft.is_moved(one) && self.draws.below(2) == 0 {
-            self.draft.origin(one)
-        } else {
-            there
+    /// Applies one or two changes if they are valid and cost at most `threshold`.
+    fn try_change(&mut self, change: &[TargetChange], threshold: i128) {
+        if change.iter().any(|step| step.from == step.to) {
+            return;
+        }
+        let mut held_before = [0; 2];
+        for (held, step) in held_before.iter_mut().zip(change) {
+            *held = self.draft.held[step.to as usize];
+        }
+        let mut worse = 0;
+        for step in change {
+            worse -= self.violation(step.from) + self.violation(step.to);
+            self.draft.assign(step.replica, step.to);
+            worse += self.violation(step.from) + self.violation(step.to);
+        }
+        let is_valid = |(step, before): (&TargetChange, u64)| {
+            self.draft.can_move(self.rule, step.replica, step.to)
+                && (self.draft.held[step.to as usize] <= before || self.draft.has_room(step.to, 0))
         };
-        let ends = (self.draft.planned[one], to);
-        (ends.0 != ends.1 && there != ends.0).then_some([(one, ends.1), (other, ends.0)])
-    }
-
-    /// Applies a move or swap if it is valid and costs at most `threshold`. Returns the resulting change in the imbalance.
-    fn attempt(&mut self, change: &[(usize, u32); 2], threshold: i128) -> Option<i128> {
-        let [first, second] = *change;
-        let back =
-            [(first.0, self.draft.planned[first.0]), (second.0, self.draft.planned[second.0])];
         let moved = self.draft.moved;
-        let members = [first.1, second.1, back[0].1, back[1].1];
-        let before = self.violation(members);
-        let held = change.map(|(_, to)| self.draft.held[to as usize]);
-        let count = if first == second { 1 } else { 2 };
-        for (done, (replica, to)) in change.iter().take(count).enumerate() {
-            if !self.draft.can_move(self.rule, *replica, *to) {
-                self.undo(&back[..done]);
-                return None;
-            }
-            self.draft.assign(*replica, *to);
-        }
-        let mut grown = change.iter().zip(held).take(count);
-        if grown.any(|((_, to), before)| self.is_overfilled(*to, before)) {
-            self.undo(&back[..count]);
-            return None;
-        }
-        let worse = self.violation(members) - before;
-        let outside = worse;
-        let cost = i128::from(self.draft.moved) - i128::from(moved) + self.penalty * outside / 16;
-        if cost > threshold {
-            self.undo(&back[..count]);
-            return None;
-        }
-        Some(worse)
-    }
-
-    /// True if a member now holds more than `before` bytes and also more than its capacity.
-    fn is_overfilled(&self, member: u32, before: u64) -> bool {
-        let held = self.draft.held[member as usize];
-        held > before && held > self.draft.layout.member(member).capacity
-    }
-
-    fn undo(&mut self, back: &[(usize, u32)]) {
-        for (replica, from) in back.iter().rev() {
-            self.draft.assign(*replica, *from);
+        let cost = i128::from(moved) - i128::from(self.score.moved) + self.penalty * worse / 16;
+        if cost <= threshold && change.iter().zip(held_before).all(is_valid) {
+            let violation = self.score.violation.saturating_add_signed(worse);
+            self.score = SearchScore { violation, moved };
+        } else {
+            change.iter().for_each(|step| self.draft.assign(step.replica, step.from));
         }
     }
 
-    /// The total bytes by which the given members are outside their size limits. A repeated member counts once.
-    fn violation(&self, members: [u32; 4]) -> i128 {
-        let is_first = |at: &usize| !members[..*at].contains(&members[*at]);
-        let first = (0..members.len()).filter(is_first);
-        let out = |index: usize| self.shares.violation(index, self.draft.held[index]);
-        first.map(|at| i128::from(out(members[at] as usize))).sum()
-    }
-
-    fn random_replica(&mut self) -> usize {
-        let at = self.draws.below(self.replicas.len());
-        self.replicas[at]
+    fn violation(&self, member: u32) -> i128 {
+        self.shares.violation(member as usize, self.draft.held[member as usize]).into()
     }
 }

@@ -2,7 +2,7 @@
 
 use db_engine::drivers::driver;
 use db_engine::placement::ReplicaMove;
-use db_engine::placement::certificate::Optimality;
+
 use db_engine::placement::estimate::Speed;
 use db_engine::placement::explain::MoveExplainer;
 use db_engine::placement::fill::{PlacementGoal, PlacementOutcome};
@@ -62,8 +62,7 @@ pub fn summarize_moves(
         fullest: certificate.fullest,
         emptiest: certificate.emptiest,
         members_out_of_bounds: count(certificate.outside.len()),
-        is_minimal: certificate.outside.is_empty()
-            && (certificate.moved == certificate.bound || certificate.proof == Optimality::Optimal),
+        is_minimal: certificate.outside.is_empty() && certificate.moved == certificate.bound,
         obstacle: certificate
             .obstacle
             .as_ref()
