@@ -61,7 +61,8 @@ pub(super) fn report() {
     println!("— : not done, and why");
 }
 
-fn print_row(name: &str, layout: &Layout, zones: u32, (ms, mb, moves): &Measurement) {
+fn print_row(name: &str, layout: &Layout, zones: u32, measured: &Measurement) {
+    let Measurement { cpu_ms, peak_mb, moves } = measured;
     let verdict = score_moves(layout, apart(zones), moves);
     let held = layout.bytes_per_member();
     let draining = rivals::members_with_role(layout, MoveRole::Draining);
@@ -70,7 +71,7 @@ fn print_row(name: &str, layout: &Layout, zones: u32, (ms, mb, moves): &Measurem
     let is_equal = sizes.iter().all(|size| *size == sizes[0]);
     let spread = if is_equal { verdict.spread.to_string() } else { "—".to_owned() };
     println!(
-        "  {name:<26} {ms:>8.0} {mb:>8.0} {:>10.5} {:>9.5} {:>9.5} {spread:>8} {:>6}",
+        "  {name:<26} {cpu_ms:>8.0} {peak_mb:>8.0} {:>10.5} {:>9.5} {:>9.5} {spread:>8} {:>6}",
         verdict.moved as f64 / lower_bound as f64,
         verdict.fullest,
         level::max_target_load(layout, apart(zones), moves),

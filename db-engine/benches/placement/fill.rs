@@ -64,11 +64,11 @@ pub(crate) fn apart(zones: u32) -> Separation {
 fn print_row(algorithm: &mut Algorithm, layout: &Layout, apart: Separation, scenario_name: &str) {
     match algorithm.measure(layout, apart, scenario_name) {
         Err(why) => println!("  {:<26} {:>8} {why}", algorithm.name, "—"),
-        Ok((ms, mb, moves)) => {
+        Ok(contest::Measurement { cpu_ms, peak_mb, moves }) => {
             let verdict = score_moves(layout, apart, &moves);
             let bound = TargetShares::new(layout, apart).bound(layout);
             println!(
-                "  {:<26} {ms:>8.0} {mb:>8.0} {:>10.5} {:>6.3}–{:<6.3} {:>8} {:>6}",
+                "  {:<26} {cpu_ms:>8.0} {peak_mb:>8.0} {:>10.5} {:>6.3}–{:<6.3} {:>8} {:>6}",
                 algorithm.name,
                 verdict.moved as f64 / bound.max(1) as f64,
                 verdict.emptiest,

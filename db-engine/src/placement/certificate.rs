@@ -18,7 +18,6 @@ pub struct Certificate {
     pub emptiest: u64,
     /// The indices of the members whose load is still outside its allowed range after the moves.
     pub outside: Vec<u32>,
-
     /// What prevented a perfect result. Set if members remain unbalanced or if more than `bound` bytes move.
     pub obstacle: Option<BalanceObstacle>,
 }
@@ -40,12 +39,4 @@ impl Certificate {
         let emptiest = emptiest.min(fullest);
         Self { bound, moved: draft.moved, fullest, emptiest, outside, obstacle: None }
     }
-}
-
-/// The replicas exceed the members' capacity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the replicas need {needed} bytes, but only {available} bytes are available")]
-pub struct InsufficientCapacity {
-    pub needed: u128,
-    pub available: u128,
 }

@@ -15,7 +15,7 @@ use super::packing::quotas::TransferQuotas;
 use super::packing::targets::TargetQueue;
 use super::separation::{Separation, SeparationRule, TargetConflict};
 use super::separation_loss::{FailureDomain, loses_separation};
-use super::shares::{CapacityShortfall, Shares};
+use super::shares::{InsufficientCapacity, Shares};
 
 /// The maximum number of failed searches per separation rule for a chain of moves that makes room for a replica. Each search
 /// visits all members and placed replicas, so a full zone would otherwise take quadratic time.
@@ -42,15 +42,9 @@ const FAILED_SEARCHES_MAX: usize = 64;
 pub fn evacuate(layout: &Layout, goal: PlacementGoal) -> Result<PlacementOutcome, EvacuationError> {
     let rule = SeparationRule::for_moves(layout, goal.separation);
     let mut draft = PlacementDraft::new(layout);
-    let limits = limits(&draft, goal.separation)?;
-    let (shares, quotas) = &limits;
-    let unplaced = place_replicas(
-        &mut draft,
-        (&rule, goal.separation),
-        &limits,
-        departing_replicas(layout),
-        false,
-    );
+    let limits = DrainLimits::new(&draft, goal.separation)?;
+    let DrainLimits { shares, quotas } = &limits;
+    let unplaced = place_replicas(&mut draft, &rule, &limits, departing_replicas(layout), false);
     if let Some(replica) = unplaced.first() {
         let open = ChainSearch::new(&rule, shares).possible_targets(&mut draft, *replica);
         return Err(placement_error(&draft, &rule, shares, *replica, open));
@@ -70,14 +64,14 @@ pub fn evacuate_with_widest_separation(
 ) -> Result<(PlacementOutcome, Separation), EvacuationError> {
     let widest = Separation::widest(layout);
     let mut draft = PlacementDraft::new(layout);
-    let limits = limits(&draft, widest)?;
+    let limits = DrainLimits::new(&draft, widest)?;
     let (mut unplaced, mut kept) = (departing_replicas(layout), widest);
     for separation in [Separation::Zones, Separation::Hosts, Separation::Members] {
         if separation <= widest && !unplaced.is_empty() {
             let rule = SeparationRule::for_moves(layout, separation);
             unplaced = place_replicas(
                 &mut draft,
-                (&rule, separation),
+                &rule,
                 &limits,
                 unplaced,
                 separation != Separation::Members,
@@ -96,12 +90,12 @@ pub fn evacuate_with_widest_separation(
         }
     }
     for replica in departing_replicas(layout) {
-        if let Some(to) = better_separated_target(&draft, &limits.0, replica) {
+        if let Some(to) = better_separated_target(&draft, &limits.shares, replica) {
             draft.assign(replica, to);
             kept = Separation::Members;
         }
     }
-    let certificate = Certificate::new(&draft, &limits.0, limits.1.bound);
+    let certificate = Certificate::new(&draft, &limits.shares, limits.quotas.bound);
     Ok((PlacementOutcome { moves: draft.moves(), certificate }, kept))
 }
 
@@ -140,31 +134,36 @@ fn better_separated_target(
     (best.0 < now).then_some(best.2)
 }
 
-/// Computes the size limits of the members that remain after a drain, and the number of bytes that each is filled to.
-fn limits(
-    draft: &PlacementDraft<'_>,
-    separation: Separation,
-) -> Result<(Shares, TransferQuotas), EvacuationError> {
-    let shares = Shares::for_drain(draft.layout, &draft.held, separation);
-    let shares = shares.map_err(|CapacityShortfall { needed, available }| {
-        EvacuationError::Capacity { needed, available }
-    })?;
-    let quotas = TransferQuotas::new(&draft.held, &shares, 1);
-    Ok((shares, quotas))
+/// The size limits of the members that remain after a drain, and the level that each is filled to.
+struct DrainLimits {
+    shares: Shares,
+    quotas: TransferQuotas,
+}
+
+impl DrainLimits {
+    fn new(draft: &PlacementDraft<'_>, separation: Separation) -> Result<Self, EvacuationError> {
+        let shares = Shares::for_drain(draft.layout, &draft.held, separation);
+        let shares = shares.map_err(|InsufficientCapacity { needed, available }| {
+            EvacuationError::Capacity { needed, available }
+        })?;
+        let quotas = TransferQuotas::new(&draft.held, &shares, 1);
+        Ok(Self { shares, quotas })
+    }
 }
 
 /// Assigns target members to replicas. Returns the unplaced replicas, and stops at the first one unless `keep_going` is set.
 fn place_replicas(
     draft: &mut PlacementDraft<'_>,
-    (rule, separation): (&SeparationRule, Separation),
-    (shares, quotas): &(Shares, TransferQuotas),
+    rule: &SeparationRule,
+    limits: &DrainLimits,
     mut replicas: Vec<usize>,
     keep_going: bool,
 ) -> Vec<usize> {
+    let DrainLimits { shares, quotas } = limits;
     // Members with zero weight are tried last.
     let mut targets = [true, false].map(|has_weight| {
         let deficit = deficits(draft, quotas, has_weight);
-        TargetQueue::new(draft, rule, separation, &deficit, &shares.hi)
+        TargetQueue::new(draft, rule, &deficit, &shares.hi)
     });
     let (mut chains, mut unplaced) = (ChainSearch::new(rule, shares), Vec::new());
     for at in 0..replicas.len() {

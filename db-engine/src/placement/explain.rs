@@ -8,8 +8,8 @@ use super::fill::PlacementGoal;
 use super::layout::{Layout, MoveRole};
 use super::separation::{SeparationRule, TargetConflict};
 use super::shares::Shares;
+use crate::wording::format_permille;
 
-mod line;
 mod exchanges;
 
 use exchanges::Exchanges;
@@ -135,7 +135,7 @@ impl<'a> MoveExplainer<'a> {
     }
 
     /// The bytes on a read-only or unreachable member, in thousandths of the fair share of a normal member of equal weight.
-    fn fill_by_weight(&self, index: u32, (total, weights): (u128, u128)) -> u64 {
+    fn fill_by_weight(&self, index: u32, total: u128, weights: u128) -> u64 {
         let due = total * u128::from(self.layout.member(index).weight);
         let thousandths = u128::from(self.held[index as usize]) * weights * 1000 / due.max(1);
         u64::try_from(thousandths).unwrap_or(u64::MAX)
@@ -144,7 +144,7 @@ impl<'a> MoveExplainer<'a> {
     fn fill_levels(&self) -> FillLevels {
         let mut fill_levels = FillLevels::default();
         let takes = |index: &u32| self.layout.member(*index).move_role == MoveRole::Balanced;
-        let shared =
+        let (total, weights) =
             self.layout.member_indexes().filter(takes).fold((0, 0), |(total, weights), index| {
                 let even = self.shares.as_ref().map_or(0, |shares| shares.fair[index as usize]);
                 (total + u128::from(even), weights + u128::from(self.layout.member(index).weight))
@@ -159,7 +159,7 @@ impl<'a> MoveExplainer<'a> {
                 }
                 MoveRole::Balanced => fill_levels.idle.push(self.fill(index)),
                 MoveRole::SourceOnly | MoveRole::Frozen => {
-                    fill_levels.closed.push(self.fill_by_weight(index, shared))
+                    fill_levels.closed.push(self.fill_by_weight(index, total, weights))
                 }
                 MoveRole::Draining => {}
             }
@@ -256,4 +256,69 @@ impl MoveReason {
 /// True if `one` moves more bytes than `other`. For equal sizes, true if `one` has the lower group index.
 fn outweighs(one: ReplicaMove, other: ReplicaMove) -> bool {
     (one.bytes, other.group) > (other.bytes, one.group)
+}
+
+impl MoveReason {
+    /// Formats the reason, using the given functions to name members and groups. Example: `d3 is being drained; d9 has 45.0% of
+    /// its fair share (emptier members skipped: 2 already holding region 7)`.
+    pub fn line(&self, member: impl Fn(u32) -> String, group: impl Fn(u32) -> String) -> String {
+        let described = self.explained_move();
+        let (from, to) = (member(described.from), member(described.to));
+        let source = match self.source {
+            SourceReason::Draining => format!("{from} is being drained"),
+            SourceReason::Surplus(fill) => {
+                format!("{from} has {} of its fair share", format_permille(fill))
+            }
+            SourceReason::Exchange(other) => {
+                format!(
+                    "{from} receives {} from {} in exchange",
+                    group(other.group),
+                    member(other.from)
+                )
+            }
+        };
+        let target = match self.target {
+            TargetReason::Deficit(fill) => {
+                format!("{to} has {} of its fair share", format_permille(fill))
+            }
+            TargetReason::Exchange(other) => {
+                format!("{to} sends {} to {} in exchange", group(other.group), member(other.to))
+            }
+        };
+        let skipped = self.skipped.line(&group(described.group));
+        match self.opposite {
+            None => format!("{source}; {target}{skipped}"),
+            Some(opposite) if described == self.subject => {
+                format!(
+                    "{source}; {target}{skipped}; {} moves the other way in exchange",
+                    group(opposite.group)
+                )
+            }
+            Some(opposite) => {
+                let larger = if opposite.bytes > self.subject.bytes { "the larger " } else { "" };
+                format!("exchanged for {larger}{}: {source}; {target}", group(opposite.group))
+            }
+        }
+    }
+}
+
+impl SkippedMembers {
+    fn line(&self, group: &str) -> String {
+        let all = [
+            (self.barred.holders, format!("already holding {group}")),
+            (self.barred.hosts, format!("on a node that holds {group}")),
+            (self.barred.zones, format!("in a zone that holds {group}")),
+            (self.barred.closed, "not accepting replicas".to_owned()),
+            (self.full, "without enough free space".to_owned()),
+            (self.receiving, "receiving other replicas".to_owned()),
+            (self.idle, "eligible but not chosen".to_owned()),
+        ];
+        let described = all.iter().filter(|(count, _)| *count > 0);
+        let described: Vec<String> =
+            described.map(|(count, cause)| format!("{count} {cause}")).collect();
+        if described.is_empty() {
+            return String::new();
+        }
+        format!(" (emptier members skipped: {})", described.join(", "))
+    }
 }

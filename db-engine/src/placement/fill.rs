@@ -4,11 +4,10 @@
 //! deficit (Graham 1969). A lower bound is computed first, so each result states its maximum distance from the optimum.
 
 use super::ReplicaMove;
-use super::certificate::{Certificate, InsufficientCapacity};
+use super::certificate::Certificate;
 use super::layout::{Layout, MoveRole};
 use super::obstacle::BalanceObstacle;
 use super::packing::draft::PlacementDraft;
-
 use super::packing::quotas::TransferQuotas;
 use super::packing::repair::{PackingRepair, insert_incoming};
 use super::packing::replica_index::ReplicaIndex;
@@ -16,7 +15,8 @@ use super::packing::search;
 use super::packing::shed::shed;
 use super::packing::targets::{TargetAvailability, TargetQueue};
 use super::separation::{Separation, SeparationRule};
-use super::shares::{CapacityShortfall, Shares};
+pub use super::shares::InsufficientCapacity;
+use super::shares::Shares;
 
 /// The maximum number of extra rebalancing passes while some members still hold too much or too little data.
 const MAX_PASSES: usize = 16;
@@ -54,7 +54,7 @@ pub fn fill(
     let uniform = layout.with_uniform_sizes();
     let layout = uniform.as_ref().unwrap_or(layout);
     let limits = FillLimits::new(layout, goal)?;
-    let mut draft = fill_once(layout, goal, &limits);
+    let mut draft = fill_once(layout, &limits);
     if limits.shares.total_violation(&draft.held) > 0 || !FillLimits::are_stable(layout) {
         draft = fill_until_stable(layout, draft, goal, &limits);
     }
@@ -74,10 +74,7 @@ struct FillLimits {
 impl FillLimits {
     fn new(layout: &Layout, goal: PlacementGoal) -> Result<Self, InsufficientCapacity> {
         let held = layout.bytes_per_member();
-        let shares = Shares::new(layout, &held, goal.separation, goal.tolerance);
-        let shares = shares.map_err(|CapacityShortfall { needed, available }| {
-            InsufficientCapacity { needed, available }
-        })?;
+        let shares = Shares::new(layout, &held, goal.separation, goal.tolerance)?;
         let quotas = TransferQuotas::new(&held, &shares, layout.size_gcd());
         Ok(Self { rule: SeparationRule::for_moves(layout, goal.separation), shares, quotas })
     }
@@ -89,11 +86,7 @@ impl FillLimits {
 }
 
 /// One rebalancing pass. Returns no moves unless they reduce the imbalance.
-fn fill_once<'a>(
-    layout: &'a Layout,
-    goal: PlacementGoal,
-    limits: &FillLimits,
-) -> PlacementDraft<'a> {
+fn fill_once<'a>(layout: &'a Layout, limits: &FillLimits) -> PlacementDraft<'a> {
     let FillLimits { rule, shares, quotas } = limits;
     let mut draft = PlacementDraft::new(layout);
     if quotas.bound == 0 {
@@ -103,15 +96,8 @@ fn fill_once<'a>(
     let may_give = |member: u32| layout.member(member).move_role != MoveRole::Frozen;
     let residents = ReplicaIndex::new(layout, may_give);
     let mut arrived = vec![Vec::new(); layout.members().len()];
-    shed_and_pack(&mut draft, rule, goal.separation, shares, quotas, &residents, &mut arrived);
-    PackingRepair {
-        rule,
-        shares,
-        replica_index: &residents,
-        is_by_zone: goal.separation == Separation::Zones,
-        zones_are_isolated: shares.partitions.len() > 1,
-    }
-    .run(&mut draft, &mut arrived);
+    shed_and_pack(&mut draft, limits, &residents, &mut arrived);
+    PackingRepair { rule, shares, replica_index: &residents }.run(&mut draft, &mut arrived);
     search::improve(&mut draft, rule, shares, quotas.bound);
     let is_improved = shares.total_violation(&draft.held) < before;
     if is_improved { draft } else { PlacementDraft::new(layout) }
@@ -128,7 +114,7 @@ fn fill_until_stable<'a>(
         let mut applied = layout.clone();
         applied.apply_moves(&draft.moves());
         let Ok(next) = FillLimits::new(&applied, goal) else { break };
-        let further = fill_once(&applied, goal, &next);
+        let further = fill_once(&applied, &next);
         let Some(merged) = merge_drafts(layout, &further, &limits.rule) else { break };
         let (now, then) = (
             limits.shares.total_violation(&draft.held),
@@ -165,13 +151,11 @@ fn merge_drafts<'a>(
 /// Sheds replicas from overloaded members and packs them onto underloaded ones.
 fn shed_and_pack(
     draft: &mut PlacementDraft<'_>,
-    rule: &SeparationRule,
-    separation: Separation,
-    shares: &Shares,
-    quotas: &TransferQuotas,
+    limits: &FillLimits,
     residents: &ReplicaIndex,
     arrived: &mut [Vec<u32>],
 ) {
+    let FillLimits { rule, shares, quotas } = limits;
     let mut shed_replicas: Vec<u32> = Vec::new();
     let mut availability = TargetAvailability::new(draft, rule, quotas);
     for partition in &shares.partitions {
@@ -195,7 +179,7 @@ fn shed_and_pack(
     });
     let deficit: Vec<Option<i128>> =
         quotas.receive.iter().map(|take| (*take > 0).then_some(i128::from(*take))).collect();
-    let mut targets = TargetQueue::new(draft, rule, separation, &deficit, &shares.hi);
+    let mut targets = TargetQueue::new(draft, rule, &deficit, &shares.hi);
     for replica in shed_replicas {
         let replica = replica as usize;
         if let Some(to) = targets.best_target(draft, replica) {

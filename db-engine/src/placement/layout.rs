@@ -135,7 +135,6 @@ impl Layout {
             databases: Vec::new(),
             loads: Vec::new(),
             leaders: Vec::new(),
-
             reserved_group: None,
             total_bytes: 0,
             total_load: 0,

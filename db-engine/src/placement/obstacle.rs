@@ -21,7 +21,7 @@ pub struct BalanceObstacle {
 
 /// A member that still holds too much or too little data, with counts of why each possible single move was not made. The counts
 /// cover moves from the member if it is overloaded, and moves to it otherwise.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnbalancedMember {
     pub member: u32,
     /// The member's load, in thousandths of its share.
@@ -90,33 +90,19 @@ impl UnbalancedMember {
         let index = member as usize;
         let fill = shares.fill_permille(index, draft.held[index]);
         let is_overloaded = shares.excess(index, draft.held[index]) > 0;
-        let conflicts = ConflictCounts::default();
-        let (full, too_large, smallest, low_gain, unused) = (0, 0, None, 0, 0);
-        let mut unbalanced = Self {
-            member,
-            fill,
-            is_overloaded,
-            conflicts,
-            full,
-            too_large,
-            smallest,
-            low_gain,
-            unused,
-        };
+        let mut unbalanced = Self { member, fill, is_overloaded, ..Self::default() };
         let keeps = |replica: usize| {
             draft.layout.member(draft.origin(replica)).move_role == MoveRole::Frozen
         };
         for (replica, at) in
             draft.planned.iter().enumerate().filter(|(replica, _)| !keeps(*replica))
         {
-            match is_overloaded {
-                true if *at == member => {
-                    for to in draft.layout.member_indexes().filter(|to| *to != member) {
-                        unbalanced.count(draft, rule, shares, (replica, to));
-                    }
+            if is_overloaded && *at == member {
+                for to in draft.layout.member_indexes().filter(|to| *to != member) {
+                    unbalanced.count(draft, rule, shares, replica, to);
                 }
-                false if *at != member => unbalanced.count(draft, rule, shares, (replica, member)),
-                _ => {}
+            } else if !is_overloaded && *at != member {
+                unbalanced.count(draft, rule, shares, replica, member);
             }
         }
         unbalanced
@@ -127,7 +113,8 @@ impl UnbalancedMember {
         draft: &PlacementDraft<'_>,
         rule: &SeparationRule,
         shares: &Shares,
-        (replica, to): (usize, u32),
+        replica: usize,
+        to: u32,
     ) {
         let is_origin = draft.origin(replica) == to && draft.can_move(rule, replica, to);
         if let Some(conflict) = draft.conflict(rule, replica, to).filter(|_| !is_origin) {
@@ -182,20 +169,10 @@ impl UnbalancedMember {
             let (group_index, size) = (group(group_index), format_permille(size));
             format!(" The smallest replica that is too large to help is {group_index} ({size} of the fair share).")
         });
-        match outcomes.is_empty() {
-            true => format!("{head}, and no replica can move {direction}."),
-            false if all == 1 => {
-                format!(
-                    "{head}. Of 1 possible move {direction}, {}.{smallest}",
-                    outcomes.join(", ")
-                )
-            }
-            false => {
-                format!(
-                    "{head}. Of {all} possible moves {direction}, {}.{smallest}",
-                    outcomes.join(", ")
-                )
-            }
+        if outcomes.is_empty() {
+            return format!("{head}, and no replica can move {direction}.");
         }
+        let (moves, outcomes) = (if all == 1 { "move" } else { "moves" }, outcomes.join(", "));
+        format!("{head}. Of {all} possible {moves} {direction}, {outcomes}.{smallest}")
     }
 }

@@ -2,8 +2,6 @@
 
 pub(crate) mod chain;
 pub(crate) mod draft;
-
-pub(crate) mod level;
 pub(crate) mod quotas;
 pub(crate) mod repair;
 pub(crate) mod replica_index;

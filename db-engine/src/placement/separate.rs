@@ -62,7 +62,6 @@ pub fn separate(layout: &Layout, widest: FailureDomain) -> SeparationRepair {
         fullest,
         emptiest,
         outside: Vec::new(),
-
         obstacle: None,
     };
     SeparationRepair { outcome: PlacementOutcome { moves, certificate }, groups, without_room }
@@ -105,7 +104,7 @@ impl<'a> SeparationDraft<'a> {
         ends.into_iter().for_each(|member| self.list(member));
     }
 
-    fn neighbours(&self, (group, replica): (u32, usize), member: u32) -> Neighbours {
+    fn neighbours(&self, group: u32, replica: usize, member: u32) -> Neighbours {
         let layout = self.draft.layout;
         let count = |domain: FailureDomain| {
             let id = |member| domain.id_for(layout.member(member));
@@ -126,7 +125,7 @@ impl<'a> SeparationDraft<'a> {
             self.draft.layout.replicas(group).filter(|replica| !self.draft.is_moved(*replica));
         let sources = unmoved.filter_map(|replica| {
             let source = self.draft.origin(replica);
-            let (in_zone, on_host) = self.neighbours((group, replica), source);
+            let (in_zone, on_host) = self.neighbours(group, replica, source);
             // The target must have fewer neighbours in `domain`, and no more in the other kind of domain.
             let (crowd, limits) = match domain {
                 FailureDomain::Zone => (in_zone, (in_zone.checked_sub(1)?, on_host)),
@@ -137,14 +136,15 @@ impl<'a> SeparationDraft<'a> {
         let mut sources: Vec<_> = sources.collect();
         sources.sort_unstable();
         sources.into_iter().find_map(|(_, replica, limits)| {
-            Some((replica, self.best_target((group, replica), limits, needs_room)?))
+            Some((replica, self.best_target(group, replica, limits, needs_room)?))
         })
     }
 
     /// Returns the member with the fewest neighbours within `limits`, and among those the emptiest.
     fn best_target(
         &self,
-        (group, replica): (u32, usize),
+        group: u32,
+        replica: usize,
         limits: Neighbours,
         needs_room: bool,
     ) -> Option<u32> {
@@ -152,7 +152,7 @@ impl<'a> SeparationDraft<'a> {
         let mut best: Option<(Neighbours, u64, u32)> = None;
         for zone in self.targets.values() {
             for (held, member) in zone.iter().copied() {
-                let (in_zone, on_host) = self.neighbours((group, replica), member);
+                let (in_zone, on_host) = self.neighbours(group, replica, member);
                 if in_zone > limits.0 {
                     break;
                 }

@@ -70,6 +70,10 @@ impl SeparationRule {
         Self { separation, hosts, zones }
     }
 
+    pub fn separates_zones(&self) -> bool {
+        self.separation == Separation::Zones
+    }
+
     pub fn separates_hosts(&self) -> bool {
         self.separation != Separation::Members
     }
@@ -81,11 +85,7 @@ impl SeparationRule {
 
     /// The maximum number of replicas in one zone, for a group of this size.
     pub fn per_zone(&self, replicas: u32) -> u32 {
-        if self.separation == Separation::Zones {
-            replicas.div_ceil(self.zones.max(1))
-        } else {
-            replicas
-        }
+        if self.separates_zones() { replicas.div_ceil(self.zones.max(1)) } else { replicas }
     }
 
     /// The conflict that prevents moving `replica` to member `to`, if any. `at` is [`Layout::all_holders`] with the planned moves
@@ -132,9 +132,7 @@ impl SeparationRule {
         to: u32,
     ) -> bool {
         let zone = layout.member(to).zone;
-        if self.separation != Separation::Zones
-            || layout.member(layout.all_holders()[replica]).zone == zone
-        {
+        if !self.separates_zones() || layout.member(layout.all_holders()[replica]).zone == zone {
             return false;
         }
         let is_in_zone =

@@ -101,7 +101,7 @@ impl SeparationLoss {
             for group in layout.groups() {
                 let holders = layout.holders(group);
                 if holders.iter().any(|holder| removed.contains(holder)) {
-                    let used = usage(layout, domain, holders, (removed, &targets));
+                    let used = usage(layout, domain, holders, removed, &targets);
                     let unused = largest.iter().find(|(_, id)| !used.contains_key(id));
                     if may_lose_separation(&used, unused.map_or(0, |(targets, _)| *targets)) {
                         found.insert((domain, group));
@@ -163,7 +163,8 @@ fn usage(
     layout: &Layout,
     domain: FailureDomain,
     holders: &[u32],
-    (removed, targets): (&BTreeSet<u32>, &BTreeMap<u32, usize>),
+    removed: &BTreeSet<u32>,
+    targets: &BTreeMap<u32, usize>,
 ) -> BTreeMap<u32, DomainUsage> {
     let mut used = BTreeMap::new();
     for holder in holders {

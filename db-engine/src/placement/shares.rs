@@ -4,7 +4,6 @@ use super::gcd;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::layout::{Layout, LayoutMember, MoveRole};
-use super::packing::level::{CappedWeight, WaterLevel};
 use super::separation::{Separation, SeparationRule};
 use crate::placement::to_u32;
 
@@ -22,11 +21,12 @@ pub(super) struct Shares {
     pub(super) partitions: Vec<Vec<u32>>,
 }
 
-/// The data exceeds the available capacity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct CapacityShortfall {
-    pub(super) needed: u128,
-    pub(super) available: u128,
+/// The replicas exceed the members' capacity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the replicas need {needed} bytes, but only {available} bytes are available")]
+pub struct InsufficientCapacity {
+    pub needed: u128,
+    pub available: u128,
 }
 
 impl Shares {
@@ -36,7 +36,7 @@ impl Shares {
         held: &[u64],
         separation: Separation,
         tolerance: u32,
-    ) -> Result<Self, CapacityShortfall> {
+    ) -> Result<Self, InsufficientCapacity> {
         let members = layout.members();
         let tolerance = tolerance.min(MAX_TOLERANCE);
         let zones = ZoneLimits::new(layout, held, separation);
@@ -66,7 +66,7 @@ impl Shares {
         layout: &Layout,
         held: &[u64],
         separation: Separation,
-    ) -> Result<Self, CapacityShortfall> {
+    ) -> Result<Self, InsufficientCapacity> {
         let members = layout.members();
         let with_role = |role: MoveRole| {
             members.iter().zip(held).filter(move |(member, _)| member.move_role == role)
@@ -78,7 +78,7 @@ impl Shares {
         };
         let available: u128 = with_role(MoveRole::Balanced).map(room).sum();
         if needed > available {
-            return Err(CapacityShortfall { needed, available });
+            return Err(InsufficientCapacity { needed, available });
         }
         // If all weights are 0, treat them as equal.
         let has_weight = with_role(MoveRole::Balanced).any(|(member, _)| member.weight > 0);
@@ -183,6 +183,31 @@ impl WaterLevel {
     /// A fill level so high that it fills every member to its capacity.
     const FULL: Self = Self { total: 1 << 64, weights: 1 };
 
+    /// Distributes `total`, passing the amount above each cap to the other recipients. Weight 0 receives nothing. If every
+    /// recipient reaches its cap, `weights` is 0.
+    fn new(recipients: impl Iterator<Item = CappedWeight>, total: u128) -> Self {
+        let mut order: Vec<CappedWeight> =
+            recipients.filter(|recipient| recipient.weight > 0).collect();
+        // Sort by the level at which each cap is reached (`cap / weight`), cross-multiplied to stay exact.
+        order.sort_by(|one, other| {
+            let scaled = |recipient: &CappedWeight, by: &CappedWeight| {
+                u128::from(recipient.cap) * u128::from(by.weight)
+            };
+            scaled(one, other).cmp(&scaled(other, one))
+        });
+        let weights = order.iter().map(|recipient| u128::from(recipient.weight)).sum();
+        let mut level = Self { total, weights };
+        for recipient in order {
+            let (cap, weight) = (u128::from(recipient.cap), u128::from(recipient.weight));
+            if cap * level.weights >= level.total * weight {
+                break;
+            }
+            level.total -= cap;
+            level.weights -= weight;
+        }
+        level
+    }
+
     /// The fair share in bytes of a member with the given weight, multiplied by `thousandths / 1000` and rounded down.
     fn share(self, weight: u64, thousandths: u32) -> u64 {
         let (numerator, denominator) = self.product(weight, thousandths);
@@ -249,7 +274,11 @@ impl ZoneLimits {
     }
 
     /// The bytes per unit of weight that each member should hold. The value differs only in full zones or self-contained zones.
-    fn levels(&self, layout: &Layout, held: &[u64]) -> Result<Vec<WaterLevel>, CapacityShortfall> {
+    fn levels(
+        &self,
+        layout: &Layout,
+        held: &[u64],
+    ) -> Result<Vec<WaterLevel>, InsufficientCapacity> {
         let mut zones: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
         for (index, zone) in self.member_zones.iter().enumerate() {
             zones.entry(*zone).or_default().push(index);
@@ -289,7 +318,7 @@ impl ZoneLimits {
     }
 
     /// Checks that the remaining members have capacity for all data. Bytes already held count as capacity.
-    fn check_capacity(&self, layout: &Layout, held: &[u64]) -> Result<(), CapacityShortfall> {
+    fn check_capacity(&self, layout: &Layout, held: &[u64]) -> Result<(), InsufficientCapacity> {
         let most = |(index, member): (usize, &LayoutMember)| match member.move_role {
             MoveRole::Balanced | MoveRole::SourceOnly => {
                 u128::from(cap(layout, held, index).max(held[index]))
@@ -298,7 +327,7 @@ impl ZoneLimits {
         };
         let available = layout.members().iter().enumerate().map(most).sum();
         let needed = self.total;
-        if needed > available { Err(CapacityShortfall { needed, available }) } else { Ok(()) }
+        if needed > available { Err(InsufficientCapacity { needed, available }) } else { Ok(()) }
     }
 
     fn partitions(&self, layout: &Layout) -> Vec<Vec<u32>> {
@@ -350,4 +379,18 @@ fn fill_up(
         }
         selected().for_each(|index| levels[index] = level);
     }
+}
+
+/// The amount per unit of weight for recipients below their cap, as the fraction `total / weights`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct WaterLevel {
+    total: u128,
+    weights: u128,
+}
+
+/// A recipient in a proportional division: its weight, and the most that it may receive.
+#[derive(Clone, Copy, Debug)]
+struct CappedWeight {
+    weight: u64,
+    cap: u64,
 }

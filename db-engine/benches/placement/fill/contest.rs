@@ -12,12 +12,18 @@ use crate::meter::{peak_memory_mb, reset_peak_memory, timed};
 const MS_MAX: f64 = 60_000.0;
 
 /// Why an algorithm returned no moves.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum SolveError {
+    #[error("{0}")]
     NoSolution(String),
     /// Timed out in this scenario, with the progress made.
+    #[error("{0} in {seconds:.0} s", seconds = MS_MAX / 1e3)]
     Timeout(String),
     /// Timed out, and would in every scenario.
+    #[error("{0} in {seconds:.0} s", seconds = MS_MAX / 1e3)]
     TimeoutInAllScenarios(String),
+    #[error("not begun, as {groups} groups took too long")]
+    Skipped { groups: usize },
 }
 
 pub(crate) type Solver = fn(&Layout, Separation) -> Result<Vec<ReplicaMove>, SolveError>;
@@ -30,8 +36,11 @@ pub(crate) struct Algorithm {
     timed_out_in_all: Option<usize>,
 }
 
-/// CPU milliseconds, peak memory in MB, and the moves.
-pub(crate) type Measurement = (f64, f64, Vec<ReplicaMove>);
+pub(crate) struct Measurement {
+    pub(crate) cpu_ms: f64,
+    pub(crate) peak_mb: f64,
+    pub(crate) moves: Vec<ReplicaMove>,
+}
 
 impl Algorithm {
     pub(crate) fn new(name: &'static str, find: Solver) -> Self {
@@ -43,26 +52,23 @@ impl Algorithm {
         layout: &Layout,
         apart: Separation,
         scenario: &str,
-    ) -> Result<Measurement, String> {
+    ) -> Result<Measurement, SolveError> {
         let all = [self.timed_out.get(scenario).copied(), self.timed_out_in_all];
         if let Some(groups) = all.into_iter().flatten().next() {
-            return Err(format!("not begun, as {groups} groups took too long"));
+            return Err(SolveError::Skipped { groups });
         }
         reset_peak_memory();
-        let (found, ms) = timed(|| (self.solve)(layout, apart));
-        let memory = peak_memory_mb();
+        let (found, cpu_ms) = timed(|| (self.solve)(layout, apart));
         match found {
-            Ok(moves) => Ok((ms, memory, moves)),
-            Err(SolveError::NoSolution(why)) => Err(why),
-            Err(SolveError::Timeout(progress)) => {
+            Err(SolveError::Timeout(_)) => {
                 self.timed_out.insert(scenario.to_owned(), layout.group_count());
-                Err(format!("{progress} in {:.0} s", ms / 1e3))
             }
-            Err(SolveError::TimeoutInAllScenarios(progress)) => {
+            Err(SolveError::TimeoutInAllScenarios(_)) => {
                 self.timed_out_in_all = Some(layout.group_count());
-                Err(format!("{progress} in {:.0} s", ms / 1e3))
             }
+            _ => {}
         }
+        found.map(|moves| Measurement { cpu_ms, peak_mb: peak_memory_mb(), moves })
     }
 }
 

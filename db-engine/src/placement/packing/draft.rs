@@ -71,7 +71,6 @@ impl<'a> PlacementDraft<'a> {
     /// Changes the member that a replica is planned for. Assigning the replica's original member cancels its move.
     pub(crate) fn assign(&mut self, replica: usize, to: u32) {
         let (bytes, from) = (self.bytes(replica), self.planned[replica]);
-
         if self.is_moved(replica) {
             self.moved -= bytes;
         }

@@ -20,10 +20,6 @@ pub(crate) struct PackingRepair<'a> {
     pub(crate) rule: &'a SeparationRule,
     pub(crate) shares: &'a Shares,
     pub(crate) replica_index: &'a ReplicaIndex,
-    /// Whether the replicas of a group must be in different zones.
-    pub(crate) is_by_zone: bool,
-    /// Whether replicas cannot leave their zone.
-    pub(crate) zones_are_isolated: bool,
 }
 
 /// Members ordered by the bytes that they can give away, most first.
@@ -55,7 +51,7 @@ impl PackingRepair<'_> {
 
     /// The member's zone, or 0 if zones are ignored.
     fn zone_key(&self, member: &LayoutMember) -> u32 {
-        if self.is_by_zone { member.zone } else { 0 }
+        if self.rule.separates_zones() { member.zone } else { 0 }
     }
 
     fn deficit(&self, draft: &PlacementDraft<'_>, index: usize) -> u64 {
@@ -89,7 +85,8 @@ impl PackingRepair<'_> {
             let most = if *zone == own { MAX_MEMBERS_EXAMINED } else { per_zone };
             spare.iter().take(most).copied().collect::<Vec<_>>()
         };
-        let is_open = |(zone, _): &(&u32, &DonorQueue)| !self.zones_are_isolated || **zone == own;
+        let zones_are_isolated = self.shares.partitions.len() > 1;
+        let is_open = |(zone, _): &(&u32, &DonorQueue)| !zones_are_isolated || **zone == own;
         let donors = spare
             .iter()
             .filter(is_open)

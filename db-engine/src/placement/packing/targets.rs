@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::placement::layout::MoveRole;
 use crate::placement::packing::draft::PlacementDraft;
 use crate::placement::packing::quotas::TransferQuotas;
-use crate::placement::separation::{Separation, SeparationRule};
+use crate::placement::separation::SeparationRule;
 use crate::placement::to_u32;
 
 /// With at most this many zones, each zone gets its own queue of target members, so a forbidden zone is skipped in one step.
@@ -79,17 +79,16 @@ impl<'a> TargetQueue<'a> {
     pub(crate) fn new(
         draft: &PlacementDraft<'_>,
         rule: &'a SeparationRule,
-        separation: Separation,
         deficit: &[Option<i128>],
         hi: &'a [u64],
     ) -> Self {
         let members = draft.layout.members();
         let mut queues: BTreeMap<u32, u32> = BTreeMap::new();
-        for member in members.iter().filter(|_| separation == Separation::Zones) {
+        for member in members.iter().filter(|_| rule.separates_zones()) {
             let next = to_u32(queues.len());
             queues.entry(member.zone).or_insert(next);
         }
-        let is_by_zone = separation == Separation::Zones && queues.len() <= MAX_ZONES;
+        let is_by_zone = rule.separates_zones() && queues.len() <= MAX_ZONES;
         let queue_for = |zone: u32| if is_by_zone { queues[&zone] } else { 0 };
         let queue: Vec<u32> = members.iter().map(|member| queue_for(member.zone)).collect();
         let mut sets = vec![BTreeSet::new(); queues.len().clamp(1, MAX_ZONES)];

@@ -2,7 +2,6 @@
 
 use db_engine::drivers::driver;
 use db_engine::placement::ReplicaMove;
-
 use db_engine::placement::estimate::Speed;
 use db_engine::placement::explain::MoveExplainer;
 use db_engine::placement::fill::{PlacementGoal, PlacementOutcome};

@@ -23,7 +23,7 @@ pub fn restrict_impacts(
         let address = input.stack.cluster_address(name);
         let full_impact = all.iter().find(|impact| impact.cluster == address.name());
         plan.impacts.extend(full_impact.and_then(|full_impact| {
-            partial_impact(input, plan, (name, full_impact), full_plan_moves)
+            partial_impact(input, plan, name, full_impact, full_plan_moves)
         }));
     }
 }
@@ -43,7 +43,8 @@ pub fn moves(plan: &Plan) -> BTreeMap<String, usize> {
 fn partial_impact(
     input: &PlanInput<'_>,
     plan: &Plan,
-    (name, full_impact): (&str, &RegionImpact),
+    name: &str,
+    full_impact: &RegionImpact,
     full_plan_moves: &BTreeMap<String, usize>,
 ) -> Option<RegionImpact> {
     let cluster = input.desired.clusters.get(name)?;
