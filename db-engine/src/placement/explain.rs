@@ -8,8 +8,8 @@ use super::fill::PlacementGoal;
 use super::layout::{Layout, MoveRole};
 use super::separation::{SeparationRule, TargetConflict};
 use super::shares::Shares;
+use crate::wording::format_permille;
 
-mod line;
 mod exchanges;
 
 use exchanges::Exchanges;
@@ -89,9 +89,9 @@ impl<'a> MoveExplainer<'a> {
     /// Prepares to explain `moves`, which must be complete because one move can be the reason for another. `layout` is the state
     /// before the moves; for a rebalance, pass the result of [`Layout::with_uniform_sizes`], if any. Time: sorting the members
     /// and moves, plus one pass over the replicas.
-    pub fn new(layout: &'a Layout, wanted: PlacementGoal, moves: &[ReplicaMove]) -> Self {
+    pub fn new(layout: &'a Layout, goal: PlacementGoal, moves: &[ReplicaMove]) -> Self {
         let held = layout.bytes_per_member();
-        let shares = Shares::new(layout, &held, wanted.separation, wanted.tolerance).ok();
+        let shares = Shares::new(layout, &held, goal.separation, goal.tolerance).ok();
         let mut after = layout.clone();
         after.apply_moves(moves);
         let exchanges = Exchanges::new(moves);
@@ -99,7 +99,7 @@ impl<'a> MoveExplainer<'a> {
         exchanges.targets().for_each(|member| is_receiving[member as usize] = true);
         let mut explainer = Self {
             layout,
-            rule: SeparationRule::for_moves(layout, wanted.separation),
+            rule: SeparationRule::for_moves(layout, goal.separation),
             held,
             shares,
             exchanges,
@@ -116,7 +116,7 @@ impl<'a> MoveExplainer<'a> {
     /// moving replica, or over all members if hosts or zones are separated.
     pub fn explain(&self, one: ReplicaMove) -> MoveReason {
         let [opposite, to_source, from_target] = self.exchanges.for_move(one);
-        if let Some(larger) = opposite.filter(|it| outweighs(*it, one)) {
+        if let Some(larger) = opposite.filter(|opposite| outweighs(*opposite, one)) {
             let skipped = SkippedMembers::default();
             return MoveReason { subject: one, opposite, skipped, ..self.explain(larger) };
         }
@@ -135,7 +135,7 @@ impl<'a> MoveExplainer<'a> {
     }
 
     /// The bytes on a read-only or unreachable member, in thousandths of the fair share of a normal member of equal weight.
-    fn fill_by_weight(&self, index: u32, (total, weights): (u128, u128)) -> u64 {
+    fn fill_by_weight(&self, index: u32, total: u128, weights: u128) -> u64 {
         let due = total * u128::from(self.layout.member(index).weight);
         let thousandths = u128::from(self.held[index as usize]) * weights * 1000 / due.max(1);
         u64::try_from(thousandths).unwrap_or(u64::MAX)
@@ -144,7 +144,7 @@ impl<'a> MoveExplainer<'a> {
     fn fill_levels(&self) -> FillLevels {
         let mut fill_levels = FillLevels::default();
         let takes = |index: &u32| self.layout.member(*index).move_role == MoveRole::Balanced;
-        let shared =
+        let (total, weights) =
             self.layout.member_indexes().filter(takes).fold((0, 0), |(total, weights), index| {
                 let even = self.shares.as_ref().map_or(0, |shares| shares.fair[index as usize]);
                 (total + u128::from(even), weights + u128::from(self.layout.member(index).weight))
@@ -159,7 +159,7 @@ impl<'a> MoveExplainer<'a> {
                 }
                 MoveRole::Balanced => fill_levels.idle.push(self.fill(index)),
                 MoveRole::SourceOnly | MoveRole::Frozen => {
-                    fill_levels.closed.push(self.fill_by_weight(index, shared))
+                    fill_levels.closed.push(self.fill_by_weight(index, total, weights))
                 }
                 MoveRole::Draining => {}
             }
@@ -173,25 +173,25 @@ impl<'a> MoveExplainer<'a> {
     fn skipped(&self, one: ReplicaMove) -> SkippedMembers {
         let fill = self.fill(one.to);
         let fewer = |of: &[u64]| of.partition_point(|other| *other < fill);
-        let is_emptier = |it: &u32| {
-            let takes = self.layout.member(*it).move_role == MoveRole::Balanced;
-            takes && *it != one.from && self.fill(*it) < fill
+        let is_emptier = |member: &u32| {
+            let takes = self.layout.member(*member).move_role == MoveRole::Balanced;
+            takes && *member != one.from && self.fill(*member) < fill
         };
         let mut skipped = SkippedMembers::default();
         skipped.barred.closed = fewer(&self.fill_levels.closed);
         if self.rule.separates_hosts() {
             let at = self.layout.all_holders();
-            let replica = self.layout.replicas(one.group).find(|it| at[*it] == one.from);
+            let replica = self.layout.replicas(one.group).find(|replica| at[*replica] == one.from);
             for member in self.layout.member_indexes().filter(is_emptier) {
-                let bar = replica.and_then(|replica| {
+                let conflict = replica.and_then(|replica| {
                     self.rule.conflict(self.layout, &self.at, one.group, replica, member)
                 });
-                self.count(one, member, bar, &mut skipped);
+                self.count(one, member, conflict, &mut skipped);
             }
             return skipped;
         }
         let holders = self.layout.holders(one.group).iter().copied();
-        let future_holders = self.exchanges.group_moves(one.group).iter().map(|it| it.to);
+        let future_holders = self.exchanges.group_moves(one.group).iter().map(|other| other.to);
         let holders: BTreeSet<u32> = holders.chain(future_holders).collect();
         (skipped.receiving, skipped.idle) =
             (fewer(&self.fill_levels.receiving), fewer(&self.fill_levels.idle));
@@ -212,7 +212,7 @@ impl<'a> MoveExplainer<'a> {
             .fill_levels
             .low_on_space
             .iter()
-            .filter(|it| is_emptier(it) && !holders.contains(it))
+            .filter(|member| is_emptier(member) && !holders.contains(member))
         {
             self.count(one, *member, None, &mut skipped);
         }
@@ -223,11 +223,11 @@ impl<'a> MoveExplainer<'a> {
         &self,
         one: ReplicaMove,
         member: u32,
-        bar: Option<TargetConflict>,
+        conflict: Option<TargetConflict>,
         skipped: &mut SkippedMembers,
     ) {
-        match bar {
-            Some(bar) => skipped.barred.count(bar),
+        match conflict {
+            Some(conflict) => skipped.barred.count(conflict),
             None if !self.has_space(member, one.bytes) => skipped.full += 1,
             None if self.is_receiving[member as usize] => skipped.receiving += 1,
             None => skipped.idle += 1,
@@ -256,4 +256,69 @@ impl MoveReason {
 /// True if `one` moves more bytes than `other`. For equal sizes, true if `one` has the lower group index.
 fn outweighs(one: ReplicaMove, other: ReplicaMove) -> bool {
     (one.bytes, other.group) > (other.bytes, one.group)
+}
+
+impl MoveReason {
+    /// Formats the reason, using the given functions to name members and groups. Example: `d3 is being drained; d9 has 45.0% of
+    /// its fair share (emptier members skipped: 2 already holding region 7)`.
+    pub fn line(&self, member: impl Fn(u32) -> String, group: impl Fn(u32) -> String) -> String {
+        let described = self.explained_move();
+        let (from, to) = (member(described.from), member(described.to));
+        let source = match self.source {
+            SourceReason::Draining => format!("{from} is being drained"),
+            SourceReason::Surplus(fill) => {
+                format!("{from} has {} of its fair share", format_permille(fill))
+            }
+            SourceReason::Exchange(other) => {
+                format!(
+                    "{from} receives {} from {} in exchange",
+                    group(other.group),
+                    member(other.from)
+                )
+            }
+        };
+        let target = match self.target {
+            TargetReason::Deficit(fill) => {
+                format!("{to} has {} of its fair share", format_permille(fill))
+            }
+            TargetReason::Exchange(other) => {
+                format!("{to} sends {} to {} in exchange", group(other.group), member(other.to))
+            }
+        };
+        let skipped = self.skipped.line(&group(described.group));
+        match self.opposite {
+            None => format!("{source}; {target}{skipped}"),
+            Some(opposite) if described == self.subject => {
+                format!(
+                    "{source}; {target}{skipped}; {} moves the other way in exchange",
+                    group(opposite.group)
+                )
+            }
+            Some(opposite) => {
+                let larger = if opposite.bytes > self.subject.bytes { "the larger " } else { "" };
+                format!("exchanged for {larger}{}: {source}; {target}", group(opposite.group))
+            }
+        }
+    }
+}
+
+impl SkippedMembers {
+    fn line(&self, group: &str) -> String {
+        let all = [
+            (self.barred.holders, format!("already holding {group}")),
+            (self.barred.hosts, format!("on a node that holds {group}")),
+            (self.barred.zones, format!("in a zone that holds {group}")),
+            (self.barred.closed, "not accepting replicas".to_owned()),
+            (self.full, "without enough free space".to_owned()),
+            (self.receiving, "receiving other replicas".to_owned()),
+            (self.idle, "eligible but not chosen".to_owned()),
+        ];
+        let described = all.iter().filter(|(count, _)| *count > 0);
+        let described: Vec<String> =
+            described.map(|(count, cause)| format!("{count} {cause}")).collect();
+        if described.is_empty() {
+            return String::new();
+        }
+        format!(" (emptier members skipped: {})", described.join(", "))
+    }
 }

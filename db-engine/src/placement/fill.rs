@@ -4,20 +4,19 @@
 //! deficit (Graham 1969). A lower bound is computed first, so each result states its maximum distance from the optimum.
 
 use super::ReplicaMove;
-use super::certificate::{Certificate, InsufficientCapacity, Optimality};
+use super::certificate::Certificate;
 use super::layout::{Layout, MoveRole};
 use super::obstacle::BalanceObstacle;
 use super::packing::draft::PlacementDraft;
-use super::packing::exact::holders::assign_holders;
-use super::packing::exact::is_ruled_out;
 use super::packing::quotas::TransferQuotas;
 use super::packing::repair::{PackingRepair, insert_incoming};
 use super::packing::replica_index::ReplicaIndex;
-use super::packing::search::{MAX_REPLICAS, search};
+use super::packing::search;
 use super::packing::shed::shed;
 use super::packing::targets::{TargetAvailability, TargetQueue};
 use super::separation::{Separation, SeparationRule};
-use super::shares::{CapacityShortfall, Shares};
+pub use super::shares::InsufficientCapacity;
+use super::shares::Shares;
 
 /// The maximum number of extra rebalancing passes while some members still hold too much or too little data.
 const MAX_PASSES: usize = 16;
@@ -40,8 +39,7 @@ pub struct PlacementOutcome {
 /// empty, and planning again after the moves yields no moves.
 ///
 /// Time: sorting the source members' replicas, plus `moves × log members`, once per zone. Up to about 20,000 replicas, a local
-/// search improves the result. With at most 64 groups and 400 replicas, an exact search finds the optimum or proves that no
-/// balance exists. [`Certificate::proof`] shows whether that search finished, and [`Certificate::bound`] is the lower bound.
+/// search improves the result. [`Certificate::bound`] is a lower bound on the bytes to move.
 ///
 /// All replicas of a group count as its largest replica, also in the certificate. They hold the same data, and size differences
 /// vanish with the next compaction or copy. Plans therefore ignore such differences, and a target has room whichever replica is
@@ -53,22 +51,16 @@ pub fn fill(
     layout: &Layout,
     goal: PlacementGoal,
 ) -> Result<PlacementOutcome, InsufficientCapacity> {
-    let one_sized = layout.with_uniform_sizes();
-    let layout = one_sized.as_ref().unwrap_or(layout);
+    let uniform = layout.with_uniform_sizes();
+    let layout = uniform.as_ref().unwrap_or(layout);
     let limits = FillLimits::new(layout, goal)?;
-    let (mut draft, mut proof) = fill_once(layout, goal, &limits);
+    let mut draft = fill_once(layout, &limits);
     if limits.shares.total_violation(&draft.held) > 0 || !FillLimits::are_stable(layout) {
-        let moved = draft.moved;
         draft = fill_until_stable(layout, draft, goal, &limits);
-        let is_balanced = limits.shares.total_violation(&draft.held) == 0;
-        if proof == Optimality::Optimal && (draft.moved != moved || !is_balanced) {
-            proof = Optimality::BoundOnly;
-        }
     }
-    let certificate = Certificate::new(&draft, &limits.shares, limits.levels.bound);
-    let bound = limits.levels.bound;
-    let obstacle = BalanceObstacle::find(&draft, &limits.rule, &limits.shares, (bound, proof));
-    let certificate = Certificate { proof, obstacle, ..certificate };
+    let bound = limits.quotas.bound;
+    let obstacle = BalanceObstacle::find(&draft, &limits.rule, &limits.shares, bound);
+    let certificate = Certificate { obstacle, ..Certificate::new(&draft, &limits.shares, bound) };
     Ok(PlacementOutcome { moves: draft.moves(), certificate })
 }
 
@@ -76,18 +68,15 @@ pub fn fill(
 struct FillLimits {
     rule: SeparationRule,
     shares: Shares,
-    levels: TransferQuotas,
+    quotas: TransferQuotas,
 }
 
 impl FillLimits {
     fn new(layout: &Layout, goal: PlacementGoal) -> Result<Self, InsufficientCapacity> {
         let held = layout.bytes_per_member();
-        let shares = Shares::new(layout, &held, goal.separation, goal.tolerance);
-        let shares = shares.map_err(|CapacityShortfall { needed, available }| {
-            InsufficientCapacity { needed, available }
-        })?;
-        let levels = TransferQuotas::new(&held, &shares, layout.size_gcd());
-        Ok(Self { rule: SeparationRule::for_moves(layout, goal.separation), shares, levels })
+        let shares = Shares::new(layout, &held, goal.separation, goal.tolerance)?;
+        let quotas = TransferQuotas::new(&held, &shares, layout.size_gcd());
+        Ok(Self { rule: SeparationRule::for_moves(layout, goal.separation), shares, quotas })
     }
 
     /// True if moves cannot change any member's size limits. A read-only member's limits change: its share shrinks as it sends.
@@ -97,41 +86,21 @@ impl FillLimits {
 }
 
 /// One rebalancing pass. Returns no moves unless they reduce the imbalance.
-fn fill_once<'a>(
-    layout: &'a Layout,
-    goal: PlacementGoal,
-    limits: &FillLimits,
-) -> (PlacementDraft<'a>, Optimality) {
-    let FillLimits { rule, shares, levels } = limits;
+fn fill_once<'a>(layout: &'a Layout, limits: &FillLimits) -> PlacementDraft<'a> {
+    let FillLimits { rule, shares, quotas } = limits;
     let mut draft = PlacementDraft::new(layout);
-    if levels.bound == 0 {
-        return (draft, Optimality::Optimal);
+    if quotas.bound == 0 {
+        return draft;
     }
     let before = shares.total_violation(&draft.held);
     let may_give = |member: u32| layout.member(member).move_role != MoveRole::Frozen;
     let residents = ReplicaIndex::new(layout, may_give);
     let mut arrived = vec![Vec::new(); layout.members().len()];
-    shed_and_pack(&mut draft, rule, goal.separation, shares, levels, &residents, &mut arrived);
-    PackingRepair {
-        rule,
-        shares,
-        replica_index: &residents,
-        is_by_zone: goal.separation == Separation::Zones,
-        zones_are_isolated: shares.partitions.len() > 1,
-    }
-    .run(&mut draft, &mut arrived);
-    let is_balanced = |draft: &PlacementDraft<'_>| shares.total_violation(&draft.held) == 0;
-    let proof = if layout.replica_count() <= MAX_REPLICAS {
-        search(&mut draft, rule, shares, levels.bound)
-    } else if is_balanced(&draft) && draft.moved == levels.bound {
-        Optimality::Optimal
-    } else if !is_balanced(&draft) && is_ruled_out(layout, shares) {
-        Optimality::Impossible
-    } else {
-        Optimality::BoundOnly
-    };
+    shed_and_pack(&mut draft, limits, &residents, &mut arrived);
+    PackingRepair { rule, shares, replica_index: &residents }.run(&mut draft, &mut arrived);
+    search::improve(&mut draft, rule, shares, quotas.bound);
     let is_improved = shares.total_violation(&draft.held) < before;
-    (if is_improved { draft } else { PlacementDraft::new(layout) }, proof)
+    if is_improved { draft } else { PlacementDraft::new(layout) }
 }
 
 /// Repeats passes on the result until nothing moves, so that planning again after an apply yields no moves.
@@ -145,7 +114,7 @@ fn fill_until_stable<'a>(
         let mut applied = layout.clone();
         applied.apply_moves(&draft.moves());
         let Ok(next) = FillLimits::new(&applied, goal) else { break };
-        let (further, _) = fill_once(&applied, goal, &next);
+        let further = fill_once(&applied, &next);
         let Some(merged) = merge_drafts(layout, &further, &limits.rule) else { break };
         let (now, then) = (
             limits.shares.total_violation(&draft.held),
@@ -171,7 +140,7 @@ fn merge_drafts<'a>(
         if second.planned[replicas.clone()] == *layout.holders(group) {
             continue;
         }
-        assign_holders(&mut draft, group, &second.planned[replicas]);
+        draft.assign_holders(group, &second.planned[replicas]);
         if !draft.is_valid(rule, group) {
             return None;
         }
@@ -182,34 +151,35 @@ fn merge_drafts<'a>(
 /// Sheds replicas from overloaded members and packs them onto underloaded ones.
 fn shed_and_pack(
     draft: &mut PlacementDraft<'_>,
-    rule: &SeparationRule,
-    separation: Separation,
-    shares: &Shares,
-    levels: &TransferQuotas,
+    limits: &FillLimits,
     residents: &ReplicaIndex,
     arrived: &mut [Vec<u32>],
 ) {
+    let FillLimits { rule, shares, quotas } = limits;
     let mut shed_replicas: Vec<u32> = Vec::new();
-    let mut ways = TargetAvailability::new(draft, rule, levels);
-    for world in &shares.partitions {
+    let mut availability = TargetAvailability::new(draft, rule, quotas);
+    for partition in &shares.partitions {
         // If no replica was small enough, the remainder carries over to the next member.
         let mut over = 0;
-        for member in world.iter().filter(|member| levels.send[**member as usize] > 0) {
+        for member in partition.iter().filter(|member| quotas.send[**member as usize] > 0) {
             let (here, index) = (residents.on(*member), *member as usize);
             let least = shares.excess(index, draft.held[index]);
             let most = draft.held[index].saturating_sub(shares.lo[index]);
-            let give = levels.send[index].saturating_add(over).min(most);
-            let chosen = shed(draft, here, (give, least), |it| ways.has_target(draft, it));
+            let give = quotas.send[index].saturating_add(over).min(most);
+            let chosen =
+                shed(draft, here, give, least, |replica| availability.has_target(draft, replica));
             let bytes: u64 = chosen.iter().map(|at| draft.bytes(here[*at] as usize)).sum();
-            over = levels.send[index].saturating_add(over).saturating_sub(bytes);
+            over = quotas.send[index].saturating_add(over).saturating_sub(bytes);
             shed_replicas.extend(chosen.iter().map(|at| here[*at]));
-            chosen.iter().for_each(|at| ways.select(draft, here[*at]));
+            chosen.iter().for_each(|at| availability.select(draft, here[*at]));
         }
     }
-    shed_replicas.sort_unstable_by_key(|it| (std::cmp::Reverse(draft.bytes(*it as usize)), *it));
+    shed_replicas.sort_unstable_by_key(|replica| {
+        (std::cmp::Reverse(draft.bytes(*replica as usize)), *replica)
+    });
     let deficit: Vec<Option<i128>> =
-        levels.receive.iter().map(|take| (*take > 0).then_some(i128::from(*take))).collect();
-    let mut targets = TargetQueue::new(draft, rule, separation, &deficit, &shares.hi);
+        quotas.receive.iter().map(|take| (*take > 0).then_some(i128::from(*take))).collect();
+    let mut targets = TargetQueue::new(draft, rule, &deficit, &shares.hi);
     for replica in shed_replicas {
         let replica = replica as usize;
         if let Some(to) = targets.best_target(draft, replica) {

@@ -107,10 +107,6 @@ pub struct Layout {
     loads: Vec<u64>,
     /// The offset of each group's leader among its replicas.
     leaders: Vec<u8>,
-    /// The cost of moving each replica. If empty, the cost is the replica's size.
-    prices: Vec<u64>,
-    /// The maximum total move cost (see `prices`) of the replicas on each member. Empty if no move costs are set.
-    price_capacities: Vec<u64>,
     /// The index of the placeholder region group whose replicas stand for disk space reserved for future data.
     reserved_group: Option<u32>,
     total_bytes: u64,
@@ -119,7 +115,7 @@ pub struct Layout {
 
 /// Scales weights down so that arithmetic on them cannot overflow.
 fn scale_weights(mut members: Vec<LayoutMember>) -> Vec<LayoutMember> {
-    let sum: u128 = members.iter().map(|it| u128::from(it.weight)).sum();
+    let sum: u128 = members.iter().map(|member| u128::from(member.weight)).sum();
     let shift = (0..=64).find(|shift| sum >> shift <= MAX_TOTAL_WEIGHT).unwrap_or(64);
     for member in &mut members {
         member.weight = member.weight.checked_shr(shift).unwrap_or(0).max(member.weight.min(1));
@@ -139,8 +135,6 @@ impl Layout {
             databases: Vec::new(),
             loads: Vec::new(),
             leaders: Vec::new(),
-            prices: Vec::new(),
-            price_capacities: Vec::new(),
             reserved_group: None,
             total_bytes: 0,
             total_load: 0,
@@ -179,9 +173,11 @@ impl Layout {
         let within_limit = |sum: Option<u64>| {
             sum.filter(|sum| *sum <= MAX_TOTAL).ok_or(InvalidGroup::TotalTooLarge { group: index })
         };
-        let bytes = replicas.iter().try_fold(self.total_bytes, |sum, it| sum.checked_add(it.bytes));
+        let bytes = replicas
+            .iter()
+            .try_fold(self.total_bytes, |sum, replica| sum.checked_add(replica.bytes));
         let served = group.load.checked_mul(replicas.len() as u64);
-        let served = served.and_then(|it| self.total_load.checked_add(it));
+        let served = served.and_then(|load| self.total_load.checked_add(load));
         let (total_bytes, total_load) = (within_limit(bytes)?, within_limit(served)?);
         let leader = match group.leader {
             None => NO_LEADER,
@@ -237,45 +233,17 @@ impl Layout {
         let _ = self.reserve_space(&reserved);
     }
 
-    /// Sets the cost of moving each replica (`prices`), which otherwise equals its size. Balancing still uses the sizes.
-    /// `capacities` limits the total cost of the replicas on each member.
-    pub(super) fn set_prices(&mut self, prices: Vec<u64>, capacities: Vec<u64>) {
-        self.prices = prices;
-        self.price_capacities = capacities;
-    }
-
-    /// The maximum total move cost of the replicas that a member may hold. Unlimited if no move costs are set.
-    pub(super) fn price_capacity(&self, member: u32) -> u64 {
-        self.price_capacities.get(member as usize).copied().unwrap_or(u64::MAX)
-    }
-
-    /// Whether move costs are set separately from replica sizes.
-    pub(super) fn is_priced(&self) -> bool {
-        !self.prices.is_empty()
-    }
-
-    /// The cost of moving the replica at this index.
-    pub(super) fn price(&self, replica: usize) -> u64 {
-        self.prices.get(replica).copied().unwrap_or_else(|| self.bytes[replica])
-    }
-
-    /// Sorts items by their replica's move cost per byte, cheapest first. The sort is stable and omits empty replicas.
-    pub(super) fn cheapest_first(
-        &self,
-        all: impl Iterator<Item = usize>,
-        replica: impl Fn(usize) -> usize,
-    ) -> Vec<usize> {
-        let price_and_size = |it: &usize| {
-            let replica = replica(*it);
-            (u128::from(self.price(replica)), u128::from(self.bytes[replica]))
-        };
-        let mut order: Vec<usize> = all.filter(|it| price_and_size(it).1 > 0).collect();
-        order.sort_by(|one, other| {
-            let ((price, bytes), (other_price, other_bytes)) =
-                (price_and_size(one), price_and_size(other));
-            (price * other_bytes).cmp(&(other_price * bytes))
-        });
-        order
+    /// Splits a group in two. The second half becomes the last group, and has the same holders.
+    pub(super) fn halve(&mut self, group: u32) {
+        let mut second = Vec::new();
+        for replica in self.replicas(group) {
+            let bytes = self.bytes[replica] / 2;
+            self.bytes[replica] -= bytes;
+            self.total_bytes -= bytes;
+            second.push(Replica { member: self.holders[replica], bytes });
+        }
+        // The same holders and bytes were valid before.
+        let _ = self.push(Group { load: 0, ..self.group(group) }, &second);
     }
 
     pub fn members(&self) -> &[LayoutMember] {
@@ -308,11 +276,11 @@ impl Layout {
     #[must_use]
     pub fn with_new_members(&self, members: u32) -> Self {
         let mut more = self.clone();
-        let taken: BTreeSet<u32> = self.members.iter().map(|it| it.host).collect();
+        let taken: BTreeSet<u32> = self.members.iter().map(|member| member.host).collect();
         let free = (0..=u32::MAX).filter(|host| !taken.contains(host));
-        let shares = || self.members.iter().filter(|it| it.move_role == MoveRole::Balanced);
-        let weight = shares().map(|it| it.weight).min().unwrap_or(1);
-        let zone = self.members.first().map_or(0, |it| it.zone);
+        let shares = || self.members.iter().filter(|member| member.move_role == MoveRole::Balanced);
+        let weight = shares().map(|member| member.weight).min().unwrap_or(1);
+        let zone = self.members.first().map_or(0, |member| member.zone);
         let new = |host| LayoutMember { zone, weight, ..LayoutMember::plain(host) };
         more.members.extend(free.take(members as usize).map(new));
         more
@@ -354,11 +322,12 @@ impl Layout {
         }
         let largest = |group| sizes(group).iter().copied().max().unwrap_or(0);
         let mean = |group| sizes(group).iter().sum::<u64>() / sizes(group).len().max(1) as u64;
-        let reserved_bytes =
-            self.reserved_group.map_or(0, |it| sizes(it).iter().copied().map(u128::from).sum());
+        let reserved_bytes = self
+            .reserved_group
+            .map_or(0, |group| sizes(group).iter().copied().map(u128::from).sum());
         let all = |size: &dyn Fn(u32) -> u64| {
             let groups = self.groups().filter(is_data);
-            groups.map(|it| u128::from(size(it)) * sizes(it).len() as u128).sum::<u128>()
+            groups.map(|group| u128::from(size(group)) * sizes(group).len() as u128).sum::<u128>()
                 + reserved_bytes
         };
         let exceeds_limit = all(&largest) > u128::from(MAX_TOTAL);

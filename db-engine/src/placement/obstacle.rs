@@ -1,6 +1,5 @@
 //! Explains why a rebalance moves more bytes than the theoretical minimum, or leaves members with too much or too little data.
 
-use super::certificate::Optimality;
 use super::evacuate::ConflictCounts;
 use super::layout::MoveRole;
 use super::packing::draft::PlacementDraft;
@@ -12,7 +11,8 @@ use crate::wording::format_permille;
 /// The reason that no better placement was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BalanceObstacle {
-    pub proof: Optimality,
+    /// True if the replica sizes prove that no set of moves can balance all members.
+    pub is_impossible: bool,
     /// The number of members that still hold too much or too little data after the moves.
     pub outside: usize,
     /// The member whose data is furthest above or below its allowed range.
@@ -21,7 +21,7 @@ pub struct BalanceObstacle {
 
 /// A member that still holds too much or too little data, with counts of why each possible single move was not made. The counts
 /// cover moves from the member if it is overloaded, and moves to it otherwise.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnbalancedMember {
     pub member: u32,
     /// The member's load, in thousandths of its share.
@@ -48,7 +48,7 @@ impl BalanceObstacle {
         draft: &PlacementDraft<'_>,
         rule: &SeparationRule,
         shares: &Shares,
-        (bound, proof): (u64, Optimality),
+        bound: u64,
     ) -> Option<Self> {
         let imbalance = |index: u32| shares.violation(index as usize, draft.held[index as usize]);
         let outside = || draft.layout.member_indexes().filter(|index| imbalance(*index) > 0);
@@ -59,26 +59,22 @@ impl BalanceObstacle {
         // Ties go to the first member.
         let worst = outside().rev().max_by_key(|index| imbalance(*index));
         let worst = worst.map(|member| UnbalancedMember::new(draft, rule, shares, member));
-        Some(Self { proof, outside: count, worst })
+        let is_impossible = count > 0 && shares.are_unreachable(draft.layout);
+        Some(Self { is_impossible, outside: count, worst })
     }
 
     /// Explains briefly why no better placement was found. `name` formats a member, and `group` formats a region group.
     pub fn describe(&self, name: impl Fn(u32) -> String, group: impl Fn(u32) -> String) -> String {
         let Some(worst) = &self.worst else {
-            let found = match self.proof {
-                Optimality::Optimal => "No smaller set of moves can balance the members",
-                Optimality::BoundOnly | Optimality::Impossible => {
-                    "tsinfra found no smaller set of moves"
-                }
-            };
-            return format!("Only whole replicas can move, and only to eligible members. {found}.");
+            return "Only whole replicas can move, and only to eligible members. tsinfra found no \
+                    smaller set of moves."
+                .to_owned();
         };
         let members = if self.outside == 1 { "member remains" } else { "members remain" };
-        let head = match self.proof {
-            Optimality::Impossible => "No set of moves can balance all members",
-            Optimality::BoundOnly | Optimality::Optimal => {
-                "tsinfra found no set of moves that balances all members"
-            }
+        let head = if self.is_impossible {
+            "No set of moves can balance all members"
+        } else {
+            "tsinfra found no set of moves that balances all members"
         };
         format!("{head}: {} {members} unbalanced. {}", self.outside, worst.describe(name, group))
     }
@@ -94,33 +90,19 @@ impl UnbalancedMember {
         let index = member as usize;
         let fill = shares.fill_permille(index, draft.held[index]);
         let is_overloaded = shares.excess(index, draft.held[index]) > 0;
-        let conflicts = ConflictCounts::default();
-        let (full, too_large, smallest, low_gain, unused) = (0, 0, None, 0, 0);
-        let mut unbalanced = Self {
-            member,
-            fill,
-            is_overloaded,
-            conflicts,
-            full,
-            too_large,
-            smallest,
-            low_gain,
-            unused,
-        };
+        let mut unbalanced = Self { member, fill, is_overloaded, ..Self::default() };
         let keeps = |replica: usize| {
             draft.layout.member(draft.origin(replica)).move_role == MoveRole::Frozen
         };
         for (replica, at) in
             draft.planned.iter().enumerate().filter(|(replica, _)| !keeps(*replica))
         {
-            match is_overloaded {
-                true if *at == member => {
-                    for to in draft.layout.member_indexes().filter(|to| *to != member) {
-                        unbalanced.count(draft, rule, shares, (replica, to));
-                    }
+            if is_overloaded && *at == member {
+                for to in draft.layout.member_indexes().filter(|to| *to != member) {
+                    unbalanced.count(draft, rule, shares, replica, to);
                 }
-                false if *at != member => unbalanced.count(draft, rule, shares, (replica, member)),
-                _ => {}
+            } else if !is_overloaded && *at != member {
+                unbalanced.count(draft, rule, shares, replica, member);
             }
         }
         unbalanced
@@ -131,7 +113,8 @@ impl UnbalancedMember {
         draft: &PlacementDraft<'_>,
         rule: &SeparationRule,
         shares: &Shares,
-        (replica, to): (usize, u32),
+        replica: usize,
+        to: u32,
     ) {
         let is_origin = draft.origin(replica) == to && draft.can_move(rule, replica, to);
         if let Some(conflict) = draft.conflict(rule, replica, to).filter(|_| !is_origin) {
@@ -145,7 +128,7 @@ impl UnbalancedMember {
             u128::from(shares.violation(from, from_held))
                 + u128::from(shares.violation(to, to_held))
         };
-        if !draft.fits(replica, to_u32(to), 0) {
+        if !draft.has_room(to_u32(to), bytes) {
             self.full += 1;
             return;
         }
@@ -186,20 +169,10 @@ impl UnbalancedMember {
             let (group_index, size) = (group(group_index), format_permille(size));
             format!(" The smallest replica that is too large to help is {group_index} ({size} of the fair share).")
         });
-        match outcomes.is_empty() {
-            true => format!("{head}, and no replica can move {direction}."),
-            false if all == 1 => {
-                format!(
-                    "{head}. Of 1 possible move {direction}, {}.{smallest}",
-                    outcomes.join(", ")
-                )
-            }
-            false => {
-                format!(
-                    "{head}. Of {all} possible moves {direction}, {}.{smallest}",
-                    outcomes.join(", ")
-                )
-            }
+        if outcomes.is_empty() {
+            return format!("{head}, and no replica can move {direction}.");
         }
+        let (moves, outcomes) = (if all == 1 { "move" } else { "moves" }, outcomes.join(", "));
+        format!("{head}. Of {all} possible {moves} {direction}, {outcomes}.{smallest}")
     }
 }

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ReplicaMove;
-use super::certificate::{Certificate, Optimality};
+use super::certificate::Certificate;
 use super::fill::PlacementOutcome;
 use super::layout::{Layout, MoveRole};
 use super::packing::draft::PlacementDraft;
@@ -33,10 +33,10 @@ pub struct SeparationRepair {
 pub fn separate(layout: &Layout, widest: FailureDomain) -> SeparationRepair {
     let mut repair = SeparationDraft::new(layout);
     let (mut moves, mut groups, mut without_room) = (Vec::new(), 0, 0);
-    let can_send = |it: &u32| {
-        matches!(layout.member(*it).move_role, MoveRole::Balanced | MoveRole::SourceOnly)
+    let can_send = |member: &u32| {
+        matches!(layout.member(*member).move_role, MoveRole::Balanced | MoveRole::SourceOnly)
     };
-    let domains = || FailureDomain::ALL.into_iter().rev().filter(|it| *it <= widest);
+    let domains = || FailureDomain::ALL.into_iter().rev().filter(|domain| *domain <= widest);
     for group in layout.groups().filter(|group| layout.holders(*group).iter().all(can_send)) {
         let before = moves.len();
         for domain in domains() {
@@ -49,12 +49,12 @@ pub fn separate(layout: &Layout, widest: FailureDomain) -> SeparationRepair {
         }
         groups += usize::from(moves.len() > before);
         without_room +=
-            usize::from(domains().any(|it| repair.best_move(group, it, false).is_some()));
+            usize::from(domains().any(|domain| repair.best_move(group, domain, false).is_some()));
     }
     let draft = &repair.draft;
     let shares = Shares::new(layout, &draft.held, Separation::Members, 0).ok();
     let balance = shares.map(|shares| Certificate::new(draft, &shares, draft.moved));
-    let (fullest, emptiest) = balance.map_or((0, 0), |it| (it.fullest, it.emptiest));
+    let (fullest, emptiest) = balance.map_or((0, 0), |balance| (balance.fullest, balance.emptiest));
     // Balance is not the goal, so no member counts as out of bounds.
     let certificate = Certificate {
         bound: draft.moved,
@@ -62,7 +62,6 @@ pub fn separate(layout: &Layout, widest: FailureDomain) -> SeparationRepair {
         fullest,
         emptiest,
         outside: Vec::new(),
-        proof: Optimality::BoundOnly,
         obstacle: None,
     };
     SeparationRepair { outcome: PlacementOutcome { moves, certificate }, groups, without_room }
@@ -105,7 +104,7 @@ impl<'a> SeparationDraft<'a> {
         ends.into_iter().for_each(|member| self.list(member));
     }
 
-    fn neighbours(&self, (group, replica): (u32, usize), member: u32) -> Neighbours {
+    fn neighbours(&self, group: u32, replica: usize, member: u32) -> Neighbours {
         let layout = self.draft.layout;
         let count = |domain: FailureDomain| {
             let id = |member| domain.id_for(layout.member(member));
@@ -122,10 +121,11 @@ impl<'a> SeparationDraft<'a> {
         domain: FailureDomain,
         needs_room: bool,
     ) -> Option<(usize, u32)> {
-        let unmoved = self.draft.layout.replicas(group).filter(|it| !self.draft.is_moved(*it));
+        let unmoved =
+            self.draft.layout.replicas(group).filter(|replica| !self.draft.is_moved(*replica));
         let sources = unmoved.filter_map(|replica| {
             let source = self.draft.origin(replica);
-            let (in_zone, on_host) = self.neighbours((group, replica), source);
+            let (in_zone, on_host) = self.neighbours(group, replica, source);
             // The target must have fewer neighbours in `domain`, and no more in the other kind of domain.
             let (crowd, limits) = match domain {
                 FailureDomain::Zone => (in_zone, (in_zone.checked_sub(1)?, on_host)),
@@ -136,14 +136,15 @@ impl<'a> SeparationDraft<'a> {
         let mut sources: Vec<_> = sources.collect();
         sources.sort_unstable();
         sources.into_iter().find_map(|(_, replica, limits)| {
-            Some((replica, self.best_target((group, replica), limits, needs_room)?))
+            Some((replica, self.best_target(group, replica, limits, needs_room)?))
         })
     }
 
     /// Returns the member with the fewest neighbours within `limits`, and among those the emptiest.
     fn best_target(
         &self,
-        (group, replica): (u32, usize),
+        group: u32,
+        replica: usize,
         limits: Neighbours,
         needs_room: bool,
     ) -> Option<u32> {
@@ -151,13 +152,14 @@ impl<'a> SeparationDraft<'a> {
         let mut best: Option<(Neighbours, u64, u32)> = None;
         for zone in self.targets.values() {
             for (held, member) in zone.iter().copied() {
-                let (in_zone, on_host) = self.neighbours((group, replica), member);
+                let (in_zone, on_host) = self.neighbours(group, replica, member);
                 if in_zone > limits.0 {
                     break;
                 }
-                let is_holder =
-                    |it: usize| [self.draft.origin(it), self.draft.planned[it]].contains(&member);
-                let is_full = needs_room && !self.draft.fits(replica, member, 0);
+                let is_holder = |other: usize| {
+                    [self.draft.origin(other), self.draft.planned[other]].contains(&member)
+                };
+                let is_full = needs_room && !self.draft.has_room(member, self.draft.bytes(replica));
                 if on_host > limits.1 || is_full || layout.replicas(group).any(is_holder) {
                     continue;
                 }

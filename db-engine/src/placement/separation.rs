@@ -62,11 +62,16 @@ impl SeparationRule {
     /// Computes the per-host and per-zone replica limits for moves. Members that keep replicas but accept none also count, so
     /// that a zone is not emptied just because it accepts no new replicas.
     pub fn for_moves(layout: &Layout, separation: Separation) -> Self {
-        let members = || layout.members().iter().filter(|it| it.move_role != MoveRole::Draining);
+        let members =
+            || layout.members().iter().filter(|member| member.move_role != MoveRole::Draining);
         let count = |ids: BTreeSet<u32>| to_u32(ids.len());
         let hosts = count(members().map(|member| member.host).collect());
         let zones = count(members().map(|member| member.zone).collect());
         Self { separation, hosts, zones }
+    }
+
+    pub fn separates_zones(&self) -> bool {
+        self.separation == Separation::Zones
     }
 
     pub fn separates_hosts(&self) -> bool {
@@ -80,11 +85,7 @@ impl SeparationRule {
 
     /// The maximum number of replicas in one zone, for a group of this size.
     pub fn per_zone(&self, replicas: u32) -> u32 {
-        if self.separation == Separation::Zones {
-            replicas.div_ceil(self.zones.max(1))
-        } else {
-            replicas
-        }
+        if self.separates_zones() { replicas.div_ceil(self.zones.max(1)) } else { replicas }
     }
 
     /// The conflict that prevents moving `replica` to member `to`, if any. `at` is [`Layout::all_holders`] with the planned moves
@@ -131,9 +132,7 @@ impl SeparationRule {
         to: u32,
     ) -> bool {
         let zone = layout.member(to).zone;
-        if self.separation != Separation::Zones
-            || layout.member(layout.all_holders()[replica]).zone == zone
-        {
+        if !self.separates_zones() || layout.member(layout.all_holders()[replica]).zone == zone {
             return false;
         }
         let is_in_zone =

@@ -1,9 +1,9 @@
 //! Computes each member's fair share of bytes: proportional to its weight, and limited by its capacity and by zone separation.
 
+use super::gcd;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::layout::{Layout, LayoutMember, MoveRole};
-use super::packing::level::{CappedWeight, WaterLevel};
 use super::separation::{Separation, SeparationRule};
 use crate::placement::to_u32;
 
@@ -21,11 +21,12 @@ pub(super) struct Shares {
     pub(super) partitions: Vec<Vec<u32>>,
 }
 
-/// The data exceeds the available capacity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct CapacityShortfall {
-    pub(super) needed: u128,
-    pub(super) available: u128,
+/// The replicas exceed the members' capacity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the replicas need {needed} bytes, but only {available} bytes are available")]
+pub struct InsufficientCapacity {
+    pub needed: u128,
+    pub available: u128,
 }
 
 impl Shares {
@@ -33,12 +34,12 @@ impl Shares {
     pub(super) fn new(
         layout: &Layout,
         held: &[u64],
-        apart: Separation,
+        separation: Separation,
         tolerance: u32,
-    ) -> Result<Self, CapacityShortfall> {
+    ) -> Result<Self, InsufficientCapacity> {
         let members = layout.members();
         let tolerance = tolerance.min(MAX_TOLERANCE);
-        let zones = ZoneLimits::new(layout, held, apart);
+        let zones = ZoneLimits::new(layout, held, separation);
         let levels = zones.levels(layout, held)?;
         let count = members.len();
         let (mut fair, mut lo, mut hi) = (vec![0; count], vec![0; count], vec![u64::MAX; count]);
@@ -64,11 +65,11 @@ impl Shares {
     pub(super) fn for_drain(
         layout: &Layout,
         held: &[u64],
-        apart: Separation,
-    ) -> Result<Self, CapacityShortfall> {
+        separation: Separation,
+    ) -> Result<Self, InsufficientCapacity> {
         let members = layout.members();
-        let with_role = |duty: MoveRole| {
-            members.iter().zip(held).filter(move |(member, _)| member.move_role == duty)
+        let with_role = |role: MoveRole| {
+            members.iter().zip(held).filter(move |(member, _)| member.move_role == role)
         };
         let bytes = |(_, held): (&LayoutMember, &u64)| u128::from(*held);
         let needed: u128 = with_role(MoveRole::Draining).map(bytes).sum();
@@ -77,7 +78,7 @@ impl Shares {
         };
         let available: u128 = with_role(MoveRole::Balanced).map(room).sum();
         if needed > available {
-            return Err(CapacityShortfall { needed, available });
+            return Err(InsufficientCapacity { needed, available });
         }
         // If all weights are 0, treat them as equal.
         let has_weight = with_role(MoveRole::Balanced).any(|(member, _)| member.weight > 0);
@@ -103,12 +104,44 @@ impl Shares {
             fair,
             lo,
             hi,
-            partitions: ZoneLimits::new(layout, held, apart).partitions(layout),
+            partitions: ZoneLimits::new(layout, held, separation).partitions(layout),
         })
     }
-}
 
-impl Shares {
+    /// Whether the replica sizes alone make a balance impossible. Time: linear in the replicas.
+    ///
+    /// That is the case if a replica exceeds every member's limit, or if no multiple of the sizes'
+    /// common divisor fits the limits of one member or of all members together.
+    pub(super) fn are_unreachable(&self, layout: &Layout) -> bool {
+        let is_active = |member: &usize| layout.members()[*member].move_role != MoveRole::Frozen;
+        let members = || (0..self.hi.len()).filter(is_active);
+        let most = members().map(|member| self.hi[member]).max().unwrap_or(0);
+        let (mut unit, mut total) = (0, 0_u128);
+        for (holder, bytes) in layout.all_holders().iter().zip(layout.all_bytes()) {
+            if !is_active(&(*holder as usize)) {
+                continue;
+            }
+            if *bytes > most {
+                return true;
+            }
+            unit = gcd(unit, *bytes);
+            total += u128::from(*bytes);
+        }
+        if unit == 0 {
+            return false;
+        }
+        let (mut lower, mut upper) = (0_u128, 0_u128);
+        for member in members() {
+            let (least, most) = (self.lo[member].div_ceil(unit), self.hi[member] / unit);
+            if least > most {
+                return true;
+            }
+            lower += u128::from(least);
+            upper += u128::from(most);
+        }
+        !(lower..=upper).contains(&(total / u128::from(unit)))
+    }
+
     /// The bytes by which `held` exceeds a member's allowed maximum.
     pub(super) fn excess(&self, index: usize, held: u64) -> u64 {
         held.saturating_sub(self.hi[index])
@@ -150,6 +183,31 @@ impl WaterLevel {
     /// A fill level so high that it fills every member to its capacity.
     const FULL: Self = Self { total: 1 << 64, weights: 1 };
 
+    /// Distributes `total`, passing the amount above each cap to the other recipients. Weight 0 receives nothing. If every
+    /// recipient reaches its cap, `weights` is 0.
+    fn new(recipients: impl Iterator<Item = CappedWeight>, total: u128) -> Self {
+        let mut order: Vec<CappedWeight> =
+            recipients.filter(|recipient| recipient.weight > 0).collect();
+        // Sort by the level at which each cap is reached (`cap / weight`), cross-multiplied to stay exact.
+        order.sort_by(|one, other| {
+            let scaled = |recipient: &CappedWeight, by: &CappedWeight| {
+                u128::from(recipient.cap) * u128::from(by.weight)
+            };
+            scaled(one, other).cmp(&scaled(other, one))
+        });
+        let weights = order.iter().map(|recipient| u128::from(recipient.weight)).sum();
+        let mut level = Self { total, weights };
+        for recipient in order {
+            let (cap, weight) = (u128::from(recipient.cap), u128::from(recipient.weight));
+            if cap * level.weights >= level.total * weight {
+                break;
+            }
+            level.total -= cap;
+            level.weights -= weight;
+        }
+        level
+    }
+
     /// The fair share in bytes of a member with the given weight, multiplied by `thousandths / 1000` and rounded down.
     fn share(self, weight: u64, thousandths: u32) -> u64 {
         let (numerator, denominator) = self.product(weight, thousandths);
@@ -175,7 +233,7 @@ impl WaterLevel {
 
 struct ZoneLimits {
     /// Each member's zone, or 0 for all if zones are ignored.
-    new: Vec<u32>,
+    member_zones: Vec<u32>,
     /// The most bytes that one zone can hold, if separation limits it.
     max_bytes: Option<u128>,
     /// Whether every group needs its maximum number of replicas in every zone, so that no replica can change zones.
@@ -184,20 +242,20 @@ struct ZoneLimits {
 }
 
 impl ZoneLimits {
-    fn new(layout: &Layout, held: &[u64], apart: Separation) -> Self {
+    fn new(layout: &Layout, held: &[u64], separation: Separation) -> Self {
         let members = layout.members();
-        let counts = |duty: MoveRole| duty != MoveRole::Frozen;
+        let counts = |role: MoveRole| role != MoveRole::Frozen;
         let all = members.iter().zip(held).filter(|(member, _)| counts(member.move_role));
         let total = all.map(|(_, held)| u128::from(*held)).sum();
-        if apart != Separation::Zones {
+        if separation != Separation::Zones {
             return Self {
-                new: vec![0; members.len()],
+                member_zones: vec![0; members.len()],
                 max_bytes: None,
                 is_isolated: false,
                 total,
             };
         }
-        let rule = SeparationRule::for_moves(layout, apart);
+        let rule = SeparationRule::for_moves(layout, separation);
         let of: Vec<u32> = members.iter().map(|member| member.zone).collect();
         let takes = members.iter().filter(|member| member.move_role == MoveRole::Balanced);
         let target_zones: BTreeSet<u32> = takes.map(|member| member.zone).collect();
@@ -212,16 +270,20 @@ impl ZoneLimits {
             let sizes = indexes.map(|index| layout.all_bytes()[index]);
             most += u128::from(sizes.max().unwrap_or(0)) * u128::from(per_zone);
         }
-        Self { new: of, max_bytes: Some(most), is_isolated, total }
+        Self { member_zones: of, max_bytes: Some(most), is_isolated, total }
     }
 
     /// The bytes per unit of weight that each member should hold. The value differs only in full zones or self-contained zones.
-    fn levels(&self, layout: &Layout, held: &[u64]) -> Result<Vec<WaterLevel>, CapacityShortfall> {
+    fn levels(
+        &self,
+        layout: &Layout,
+        held: &[u64],
+    ) -> Result<Vec<WaterLevel>, InsufficientCapacity> {
         let mut zones: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
-        for (index, zone) in self.new.iter().enumerate() {
+        for (index, zone) in self.member_zones.iter().enumerate() {
             zones.entry(*zone).or_default().push(index);
         }
-        let mut levels = vec![WaterLevel::default(); self.new.len()];
+        let mut levels = vec![WaterLevel::default(); self.member_zones.len()];
         self.check_capacity(layout, held)?;
         if self.is_isolated {
             let moves = |index: &&usize| layout.members()[**index].move_role != MoveRole::Frozen;
@@ -243,7 +305,7 @@ impl ZoneLimits {
             // A rounding error does not make a zone full.
             let is_over = |of: &&Vec<usize>| of.iter().map(share).sum::<u128>() > most + 1;
             let full: Vec<u32> =
-                zones.iter().filter(|(_, of)| is_over(of)).map(|it| *it.0).collect();
+                zones.iter().filter(|(_, of)| is_over(of)).map(|zone| *zone.0).collect();
             if full.is_empty() {
                 return Ok(levels);
             }
@@ -256,7 +318,7 @@ impl ZoneLimits {
     }
 
     /// Checks that the remaining members have capacity for all data. Bytes already held count as capacity.
-    fn check_capacity(&self, layout: &Layout, held: &[u64]) -> Result<(), CapacityShortfall> {
+    fn check_capacity(&self, layout: &Layout, held: &[u64]) -> Result<(), InsufficientCapacity> {
         let most = |(index, member): (usize, &LayoutMember)| match member.move_role {
             MoveRole::Balanced | MoveRole::SourceOnly => {
                 u128::from(cap(layout, held, index).max(held[index]))
@@ -265,12 +327,12 @@ impl ZoneLimits {
         };
         let available = layout.members().iter().enumerate().map(most).sum();
         let needed = self.total;
-        if needed > available { Err(CapacityShortfall { needed, available }) } else { Ok(()) }
+        if needed > available { Err(InsufficientCapacity { needed, available }) } else { Ok(()) }
     }
 
     fn partitions(&self, layout: &Layout) -> Vec<Vec<u32>> {
         let mut partitions: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
-        for (index, zone) in (0..).zip(&self.new) {
+        for (index, zone) in (0..).zip(&self.member_zones) {
             if layout.member(index).move_role != MoveRole::Frozen {
                 partitions.entry(if self.is_isolated { *zone } else { 0 }).or_default().push(index);
             }
@@ -317,4 +379,18 @@ fn fill_up(
         }
         selected().for_each(|index| levels[index] = level);
     }
+}
+
+/// The amount per unit of weight for recipients below their cap, as the fraction `total / weights`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct WaterLevel {
+    total: u128,
+    weights: u128,
+}
+
+/// A recipient in a proportional division: its weight, and the most that it may receive.
+#[derive(Clone, Copy, Debug)]
+struct CappedWeight {
+    weight: u64,
+    cap: u64,
 }

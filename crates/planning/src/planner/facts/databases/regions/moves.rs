@@ -2,12 +2,11 @@
 
 use db_engine::drivers::driver;
 use db_engine::placement::ReplicaMove;
-use db_engine::placement::certificate::Optimality;
-use db_engine::placement::estimate::{Speed, SpeedSource, for_rounds};
+use db_engine::placement::estimate::Speed;
 use db_engine::placement::explain::MoveExplainer;
 use db_engine::placement::fill::{PlacementGoal, PlacementOutcome};
 use db_engine::placement::layout::Layout;
-use db_engine::placement::rounds::{Rounds, TransferLimits, rounds};
+use db_engine::placement::rounds::Rounds;
 use tsinfra_model::plan::region_impact::{MoveSummary, RegionMove};
 
 use crate::planner::facts::databases::regions::{RegionContext, count};
@@ -15,14 +14,7 @@ use crate::planner::facts::membership::durations::migration_speed;
 
 /// Schedules moves in rounds, with up to `at_once` concurrent transfers per member.
 pub fn schedule(layout: &Layout, moves: &[ReplicaMove], at_once: u32) -> Rounds {
-    let (at_once, room): (Vec<u32>, Vec<u64>) =
-        layout.members().iter().map(|member| (at_once, member.capacity)).unzip();
-    let limits = TransferLimits { per_member: &at_once, overall: None, free_bytes: &room };
-    rounds(moves, &limits).unwrap_or_else(|_| {
-        // Some members are so full that they must send before they can receive. One move per round is the upper bound.
-        let (rounds, bound) = ((0..moves.len()).map(|it| vec![it]).collect(), 1);
-        Rounds { rounds, bound }
-    })
+    Rounds::concurrent(layout, moves, at_once)
 }
 
 /// Schedules the moves off leaving members. Members drain one at a time, with one transfer at a time.
@@ -35,7 +27,7 @@ pub fn schedule_sequentially(moves: &[ReplicaMove]) -> Rounds {
 pub fn summarize_moves(
     context: &RegionContext<'_>,
     layout: &Layout,
-    wanted: PlacementGoal,
+    goal: PlacementGoal,
     (outcome, schedule): (&PlacementOutcome, &Rounds),
 ) -> MoveSummary {
     let replica_map = context.replica_map;
@@ -43,12 +35,12 @@ pub fn summarize_moves(
     for (round, moves) in schedule.rounds.iter().enumerate() {
         moves.iter().for_each(|index| round_of[*index] = count(round));
     }
-    let reasons = MoveExplainer::new(layout, wanted, &outcome.moves);
+    let reasons = MoveExplainer::new(layout, goal, &outcome.moves);
     let words = driver(context.engine).info().terms;
     let region = |group: u32| replica_map.groups.get(group as usize).copied().unwrap_or(-1);
     let group_name = |group: u32| format!("{} {}", words.id_prefix, region(group));
     let describe = |(one, round): (&ReplicaMove, &u64)| {
-        let because = reasons.explain(*one).line(|it| context.name(it), group_name);
+        let because = reasons.explain(*one).line(|member| context.name(member), group_name);
         RegionMove {
             region: region(one.group),
             from: context.name(one.from),
@@ -59,12 +51,8 @@ pub fn summarize_moves(
         }
     };
     let speed = migration_speed(context.input, context.cluster);
-    let pace = Speed::new(
-        SpeedSource::Assumed,
-        speed,
-        None,
-        driver(context.engine).info().empty_move_duration,
-    );
+    let (least, most) = driver(context.engine).info().empty_move_duration;
+    let assumed = Speed { per_transfer: speed.0..=speed.1, overhead: least..=most };
     let certificate = &outcome.certificate;
     MoveSummary {
         moves: outcome.moves.iter().zip(&round_of).map(describe).collect(),
@@ -73,18 +61,16 @@ pub fn summarize_moves(
         fullest: certificate.fullest,
         emptiest: certificate.emptiest,
         members_out_of_bounds: count(certificate.outside.len()),
-        is_minimal: certificate.outside.is_empty()
-            && (certificate.moved == certificate.bound || certificate.proof == Optimality::Optimal),
+        is_minimal: certificate.outside.is_empty() && certificate.moved == certificate.bound,
         obstacle: certificate
             .obstacle
             .as_ref()
-            .map(|it| it.describe(|index| context.name(index), group_name)),
+            .map(|obstacle| obstacle.describe(|index| context.name(index), group_name)),
         rounds: count(schedule.rounds.len()),
         rounds_bound: count(schedule.bound),
-        seconds: pace.ok().filter(|_| replica_map.has_sizes).map(|speed| {
-            let seconds = for_rounds(&outcome.moves, schedule, &speed).seconds;
-            (seconds.low, seconds.high)
-        }),
+        seconds: replica_map
+            .has_sizes
+            .then(|| assumed.seconds(&outcome.moves, schedule).into_inner()),
         speed,
     }
 }

@@ -23,7 +23,7 @@ pub fn restrict_impacts(
         let address = input.stack.cluster_address(name);
         let full_impact = all.iter().find(|impact| impact.cluster == address.name());
         plan.impacts.extend(full_impact.and_then(|full_impact| {
-            partial_impact(input, plan, (name, full_impact), full_plan_moves)
+            partial_impact(input, plan, name, full_impact, full_plan_moves)
         }));
     }
 }
@@ -43,7 +43,8 @@ pub fn moves(plan: &Plan) -> BTreeMap<String, usize> {
 fn partial_impact(
     input: &PlanInput<'_>,
     plan: &Plan,
-    (name, full_impact): (&str, &RegionImpact),
+    name: &str,
+    full_impact: &RegionImpact,
     full_plan_moves: &BTreeMap<String, usize>,
 ) -> Option<RegionImpact> {
     let cluster = input.desired.clusters.get(name)?;
@@ -56,7 +57,7 @@ fn partial_impact(
     let (added, removed) = (plan.joining_members(), plan.departing_members());
     joining.retain(|(address, _)| added.contains(address));
     departing.retain(|index| {
-        replica_map.members.get(*index as usize).is_some_and(|it| removed.contains(it))
+        replica_map.members.get(*index as usize).is_some_and(|address| removed.contains(address))
     });
     let moves = moves(plan).get(name).copied();
     if all == (joining.len(), departing.len()) && moves == full_plan_moves.get(name).copied() {
@@ -77,7 +78,7 @@ fn partial_impact(
     let (replica_map, joining) = (&*replica_map, &*joining);
     let locations = &Locations::new(input, name, cluster, replica_map);
     let (future_groups, chooses_targets) = (&[], false);
-    let of = RegionContext {
+    let context = RegionContext {
         input,
         cluster: name,
         engine,
@@ -87,5 +88,5 @@ fn partial_impact(
         future_groups,
         chooses_targets,
     };
-    impact(&of, &departing).ok().map(|(impact, _)| impact)
+    impact(&context, &departing).ok().map(|(impact, _)| impact)
 }

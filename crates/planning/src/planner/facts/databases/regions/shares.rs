@@ -9,7 +9,7 @@ use db_engine::placement::layout::{Layout, MoveRole, RegionKind};
 use db_engine::placement::rounds::Rounds;
 use db_engine::placement::separation::Separation;
 use db_engine::placement::separation_loss::SeparationLoss;
-use db_engine::placement::split::split_by_size;
+use db_engine::placement::split;
 use tsinfra_model::stack::Cluster;
 
 use crate::desired::{DesiredCluster, DesiredPool};
@@ -45,7 +45,10 @@ impl PlannedMoves {
     pub fn closer(&self, locations: &Locations) -> SeparationLoss {
         let mut closer = SeparationLoss::from_moves(&self.layout, &self.outcome.moves);
         let groups = self.outcome.moves.iter().map(|one| one.group).collect();
-        locations.unknown.iter().for_each(|it| closer.add_unknown(&self.layout, *it, &groups));
+        locations
+            .unknown
+            .iter()
+            .for_each(|domain| closer.add_unknown(&self.layout, *domain, &groups));
         closer
     }
 
@@ -53,7 +56,8 @@ impl PlannedMoves {
     pub fn drop_groups(&mut self, closer: &SeparationLoss) {
         let PlacementOutcome { moves, certificate } = &mut self.outcome;
         let dropped = moves.iter().filter(|one| closer.contains(one.group));
-        certificate.moved = dropped.fold(certificate.moved, |sum, it| sum.saturating_sub(it.bytes));
+        certificate.moved =
+            dropped.fold(certificate.moved, |sum, transfer| sum.saturating_sub(transfer.bytes));
         moves.retain(|one| !closer.contains(one.group));
     }
 
@@ -70,10 +74,9 @@ impl PlannedMoves {
         groups
     }
 
-    /// Schedules the moves one at a time.
+    /// Schedules the moves one at a time, in the order of [`Self::by_group`] if space allows.
     pub fn schedule(&self) -> Rounds {
-        let rounds = self.by_group().into_iter().flatten().map(|index| vec![index]).collect();
-        Rounds { rounds, bound: self.outcome.moves.len() }
+        Rounds::sequential(&self.layout, &self.outcome.moves, self.by_group().concat())
     }
 }
 
@@ -108,11 +111,11 @@ pub fn rebalance_layout(context: &RegionContext<'_>, receivers: &BTreeSet<&Strin
 /// grew unevenly, which plans do not correct.
 pub fn has_underfilled_member(layout: &Layout) -> bool {
     let counts = layout.counts();
-    let duties = || layout.members().iter().map(|member| member.move_role);
+    let roles = || layout.members().iter().map(|member| member.move_role);
     let hold =
-        duties().filter(|duty| matches!(duty, MoveRole::Balanced | MoveRole::SourceOnly)).count();
+        roles().filter(|role| matches!(role, MoveRole::Balanced | MoveRole::SourceOnly)).count();
     let share = layout.replica_count() / hold.max(1);
-    duties().zip(counts).any(|(duty, count)| duty == MoveRole::Balanced && count < share)
+    roles().zip(counts).any(|(role, count)| role == MoveRole::Balanced && count < share)
 }
 
 /// True if a member that may receive replicas has no replica of a data region.
@@ -151,8 +154,5 @@ pub fn groups_to_split(context: &RegionContext<'_>, receivers: &BTreeSet<&String
     if !has_joining && !has_underfilled_member(&layout) || is_balanced(SPLIT_THRESHOLD) {
         return Vec::new();
     }
-    let members = layout.members().len();
-    let cuts =
-        split_by_size(&layout, balance_goal(&layout, TOLERANCE), members).map(|split| split.cuts);
-    cuts.unwrap_or_default().into_iter().map(|cut| cut.group).collect()
+    split::groups_to_split(&layout, balance_goal(&layout, TOLERANCE), layout.members().len())
 }
