@@ -218,8 +218,14 @@ fn render_does_not_import_the_planner() {
 }
 
 #[test]
-fn apply_and_rehearsal_have_no_import_cycles() {
-    let scopes = ["crates/execution/src/apply", "crates/sim/src/rehearsal"];
+fn files_have_no_import_cycles() {
+    let scopes = [
+        "crates/language/src",
+        "crates/planning/src/desired",
+        "crates/execution/src/apply",
+        "crates/presentation/src/render",
+        "crates/sim/src/rehearsal",
+    ];
     assert_none(
         "files must not import each other",
         &scopes.map(|it| cycles(&IMPORTS, it)).concat(),

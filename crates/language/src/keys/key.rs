@@ -112,7 +112,7 @@ impl Key {
         Self { value_type, ..self }
     }
 
-    /// Documents the key as specific to one engine, in the manual and the schema. `stack/check` rejects it for other
+    /// Documents the key as specific to one engine, in the manual and the schema. `check` rejects it for other
     /// engines.
     pub(crate) const fn only_for(mut self, engine: EngineKind) -> Self {
         self.engine = Some(engine);

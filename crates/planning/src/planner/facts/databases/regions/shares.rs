@@ -31,7 +31,7 @@ pub fn balance_goal(layout: &Layout, tolerance: u32) -> PlacementGoal {
 /// To support user-specified moves, add a function to `db_engine::placement` that returns their [`PlacementOutcome`]: users see
 /// the outcome's certificate, which only that crate can compute. Use the requested moves as `bound`, since nothing less fulfills
 /// the request, and take the shares from `Shares::new`. Refuse manual placement combined with rebalancing in one cluster
-/// (`stack/check`), or plans would move groups back and forth.
+/// (`language::check`), or plans would move groups back and forth.
 pub struct PlannedMoves {
     /// The current and joining members, and their replicas.
     pub layout: Layout,
