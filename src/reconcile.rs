@@ -74,7 +74,7 @@ impl ReconcileEvent<'_> {
     pub fn problems(&self) -> Vec<String> {
         match self {
             Self::Planned(plan) => {
-                plan.refusals.iter().map(|it| format!("{}; {}", it.reason, it.help)).collect()
+                plan.refusals.iter().map(|refusal| format!("{}; {}", refusal.reason, refusal.help)).collect()
             }
             Self::Applied { plan, outcome, .. } => {
                 let missing = outcome.outputs.values().flat_map(drill::not_restored);
@@ -256,7 +256,7 @@ impl Reconciler<'_> {
                     supervisor,
                 };
                 let (last, outcome) =
-                    apply.run(on_step, on_lock, |it| on_event(ReconcileEvent::Replan(it))).await;
+                    apply.run(on_step, on_lock, |event| on_event(ReconcileEvent::Replan(event))).await;
                 (Cow::Owned(last), outcome)
             }
             None => {

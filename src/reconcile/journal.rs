@@ -89,16 +89,16 @@ impl<'a> RunJournal<'a> {
                 (RunResult::Failed, "RunFailed")
             }
         };
-        self.entry.replace_with(|it| RunEntry {
+        self.entry.replace_with(|entry| RunEntry {
             result,
             seconds: Some(took),
             detail: detail.to_owned(),
-            ..std::mem::take(it)
+            ..std::mem::take(entry)
         });
         let saved = self.save().await;
         let message = {
             let RunEntry { actor, command, repair, steps, .. } = &*self.entry.borrow();
-            let what = repair.map_or_else(String::new, |it| format!(" ({it})"));
+            let what = repair.map_or_else(String::new, |repair| format!(" ({repair})"));
             let size =
                 if *steps == 0 { String::new() } else { format!(", {}", count(*steps, "step")) };
             format!(

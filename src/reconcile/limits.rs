@@ -29,7 +29,7 @@ impl RunLimits {
 
     /// Returns the result of a plan that must not start at `now`.
     pub(super) fn check(&self, plan: &Plan, now: i64) -> Option<ReconcileEnd> {
-        let unapproved = self.policy.iter().flat_map(|it| it.unapproved(plan));
+        let unapproved = self.policy.iter().flat_map(|policy| policy.unapproved(plan));
         let unapproved: Vec<_> = unapproved.cloned().collect();
         if !unapproved.is_empty() {
             return Some(ReconcileEnd::NotAllowed(unapproved));
@@ -53,7 +53,7 @@ impl<'a> RunSupervisor<'a> {
         let Reconciler { world, limits, .. } = *reconciler;
         Self {
             world,
-            gate: limits.window.as_ref().map(|it| RefCell::new(WindowGate::new(it))),
+            gate: limits.window.as_ref().map(|window| RefCell::new(WindowGate::new(window))),
             journal: RunJournal::for_plan(reconciler, plan),
         }
     }

@@ -170,7 +170,7 @@ impl UnattendedRun<'_> {
             (sentences, _) => sentences.join(" "),
         };
         let beat = |control: &mut Control| {
-            let mut checked_after = control.heartbeat.as_ref().map_or(0, |it| it.checked_after);
+            let mut checked_after = control.heartbeat.as_ref().map_or(0, |heartbeat| heartbeat.checked_after);
             if let Ok(situation) = checked {
                 situation.remember(control);
                 checked_after = situation.history.last_id();
@@ -183,14 +183,14 @@ impl UnattendedRun<'_> {
         let control =
             records.update(beat).await?.ok_or("the stack has no state. Run `tsinfra apply`")?;
         let control = self.announce(control, now).await?;
-        let active = control.attention.into_values().filter(|it| it.is_active);
-        Ok(UnattendedReport { summary, attention: active.map(|it| it.message).collect() })
+        let active = control.attention.into_values().filter(|cause| cause.is_active);
+        Ok(UnattendedReport { summary, attention: active.map(|cause| cause.message).collect() })
     }
 
     /// Emits one Event and sends one message for each confirmed cause. A message that fails is sent again by the next run.
     async fn announce(&self, mut control: Control, now: i64) -> Result<Control, String> {
         let causes =
-            control.attention.clone().into_iter().filter(|(_, it)| it.is_active && it.is_confirmed);
+            control.attention.clone().into_iter().filter(|(_, cause)| cause.is_active && cause.is_confirmed);
         for (key, cause) in causes {
             if !cause.has_event {
                 self.records().emit(true, "NeedsAttention", &cause.message).await;
@@ -205,7 +205,7 @@ impl UnattendedRun<'_> {
                 control
                     .attention
                     .entry(key.clone())
-                    .and_modify(|it| (it.has_event, it.is_notified) = (true, is_notified));
+                    .and_modify(|stored| (stored.has_event, stored.is_notified) = (true, is_notified));
                 if let Some(Err(why)) = &sent {
                     Cause::passing("webhook", format!("The webhook failed: {why}."))
                         .store(control, now, false);

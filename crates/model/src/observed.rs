@@ -231,7 +231,7 @@ impl LiveObject {
     pub fn has_lost_readiness(&self) -> bool {
         let time = |text: Option<&str>| text?.parse::<jiff::Timestamp>().ok();
         let changed =
-            time(self.condition("Ready").and_then(|it| it["lastTransitionTime"].as_str()));
+            time(self.condition("Ready").and_then(|ready| ready["lastTransitionTime"].as_str()));
         !self.is_ready()
             && time(self.as_pod().started_at()).is_some_and(|started| Some(started) < changed)
     }

@@ -267,16 +267,16 @@ impl PlanPurpose {
 impl Plan {
     pub fn database(&self, cluster: &str) -> Option<&DatabaseScope> {
         // The planner sorts databases by cluster name, but a plan from a file may have any order.
-        match self.databases.binary_search_by(|it| it.cluster.as_str().cmp(cluster)) {
+        match self.databases.binary_search_by(|database| database.cluster.as_str().cmp(cluster)) {
             Ok(index) => self.databases.get(index),
-            Err(_) => self.databases.iter().find(|it| it.cluster == cluster),
+            Err(_) => self.databases.iter().find(|database| database.cluster == cluster),
         }
     }
 
     /// Stores the command line in the plan, and inserts its stack file and options into the commands that the plan suggests.
     #[must_use]
     pub fn with_invocation(mut self, invocation: Invocation) -> Self {
-        let refusals = self.refusals.iter_mut().flat_map(|it| [&mut it.reason, &mut it.help]);
+        let refusals = self.refusals.iter_mut().flat_map(|refusal| [&mut refusal.reason, &mut refusal.help]);
         for text in self.notes.iter_mut().chain(refusals).chain(&mut self.conclusions) {
             *text = invocation.expand_commands(text);
         }
@@ -448,7 +448,7 @@ impl Plan {
                 addresses.iter().any(|address| !before.members.contains_key(address))
                     && self
                         .database(cluster)
-                        .is_some_and(|it| driver(it.engine).info().rebalances_automatically)
+                        .is_some_and(|database| driver(database.engine).info().rebalances_automatically)
             }
             _ => false,
         }

@@ -104,7 +104,7 @@ pub async fn observe(
     if !naming.current.is_empty() || !stack.names.is_conventional() {
         observed = read(&stack).await?;
     }
-    observed.inherited_names = Some(stack.names.clone()).filter(|it| it != observed.names());
+    observed.inherited_names = Some(stack.names.clone()).filter(|names| names != observed.names());
     if !stack.backups.is_empty() {
         observed.time = tsinfra_model::backup::unix_seconds(&world.timestamp());
     }
@@ -166,11 +166,11 @@ pub async fn observe_for_plan(
 fn unverified_logins(survey: &StackSurvey) -> Vec<DatabaseScope> {
     let StackSurvey { stack, desired, observed, .. } = survey;
     let stores = |cluster: &str| {
-        let pools = desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
+        let pools = desired.clusters.get(cluster).into_iter().flat_map(|cluster| &cluster.pools);
         let has_claim = |set: &ObjectKey| observed.claims_of(set).next().is_some();
         observed.stored_cluster_id(cluster).is_some()
-            || pools.into_iter().any(|it| {
-                observed.objects.contains_key(&it.stateful_set) || has_claim(&it.stateful_set)
+            || pools.into_iter().any(|pool| {
+                observed.objects.contains_key(&pool.stateful_set) || has_claim(&pool.stateful_set)
             })
     };
     let is_new = |scope: &DatabaseScope| match observed.databases.get(&scope.cluster) {
@@ -189,9 +189,9 @@ pub fn replica_map_queries(
 ) -> Vec<(DatabaseScope, Topology)> {
     let StackSurvey { stack, desired, observed, .. } = survey;
     let needed = regions::clusters_needing_replica_map(stack, operation, desired, observed);
-    let databases = members::databases(stack).into_iter().filter(|it| needed.contains(&it.cluster));
+    let databases = members::databases(stack).into_iter().filter(|scope| needed.contains(&scope.cluster));
     // A plan has no use for the locations of replicas that only the database can move.
-    let databases = databases.filter(|it| driver(it.engine).info().can_move_groups);
+    let databases = databases.filter(|scope| driver(scope.engine).info().can_move_groups);
     let reachable = databases.filter_map(|scope| match observed.databases.get(&scope.cluster) {
         Some(DatabaseView::Available(topology)) => Some((scope, topology.clone())),
         _ => None,
@@ -329,7 +329,7 @@ async fn observe_and_dry_run_once(
     );
     let dry_runs = drafts.into_iter().map(|draft| {
         let consented = consents.contains(&draft.object.to_string());
-        let restorers = survey.observed.objects.get(&draft.object).and_then(|it| it.restorers());
+        let restorers = survey.observed.objects.get(&draft.object).and_then(|live| live.restorers());
         async move {
             let previewed =
                 dry_run(world, &draft, consented, restorers.unwrap_or_default()).await?;

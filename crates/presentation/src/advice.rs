@@ -102,11 +102,11 @@ fn next_for_problem(
     let problem = problems::first(survey, now);
     // An expired certificate explains an outage, and an expiring one matters more than a member that is starting.
     let is_minor =
-        problem.as_ref().is_none_or(|it| it.is_transient) || !survey.observed.expired.is_empty();
+        problem.as_ref().is_none_or(|problem| problem.is_transient) || !survey.observed.expired.is_empty();
     if let Some(advice) = certificates::next(survey, invocation, now).filter(|_| is_minor) {
         return Some(advice);
     }
-    if let Some(plan) = plan.filter(|_| problem.as_ref().is_none_or(|it| it.is_explained_by_plan)) {
+    if let Some(plan) = plan.filter(|_| problem.as_ref().is_none_or(|problem| problem.is_explained_by_plan)) {
         let mut deleted = plan.drift.iter().filter(|drift| drift.kind == DriftKind::Deleted);
         if let Some(deleted) = deleted.find(|drift| plan.changes.contains_key(&drift.object)) {
             let why = format!("{} was deleted outside tsinfra.", deleted.object);
@@ -123,7 +123,7 @@ fn next_for_problem(
     let Some(plan) = plan.filter(|_| !is_explained_by_plan) else {
         return advice(format!("{why}."), "plan STACK");
     };
-    let remedy = member.as_ref().and_then(|it| Some((it, plan.remedies.get(&it.name)?)));
+    let remedy = member.as_ref().and_then(|pod| Some((pod, plan.remedies.get(&pod.name)?)));
     let command = remedy.and_then(|(member, remedy)| remedy.fix.command(&member.name));
     // The member appears to be starting, but will never recover without intervention.
     let refused = remedy.and_then(|(_, remedy)| remedy.refused.as_ref()).filter(|_| *is_transient);
@@ -131,12 +131,12 @@ fn next_for_problem(
         return advice(format!("{refused}."), template);
     }
     // No step waits for a missing member, so it will not recover, whatever its pod's status.
-    let is_missing = member.as_ref().is_some_and(|it| plan.missing.contains(&it.name));
+    let is_missing = member.as_ref().is_some_and(|pod| plan.missing.contains(&pod.name));
     let is_transient = *is_transient && !is_missing;
     if let Some(template) = command.filter(|_| !is_transient) {
         return advice(format!("{why}.{IF_NO_RECOVERY}"), &template);
     }
-    if let Some(MemberFix::ResolveNote(note)) = remedy.map(|(_, it)| &it.fix).filter(|_| is_missing)
+    if let Some(MemberFix::ResolveNote(note)) = remedy.map(|(_, remedy)| &remedy.fix).filter(|_| is_missing)
     {
         return advice(format!("{why}. {}", invocation.expand_commands(note)), "plan STACK");
     }

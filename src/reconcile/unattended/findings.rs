@@ -61,7 +61,7 @@ impl Cause {
             ..*known
         };
         // A stopped repair stays stopped while it is needed.
-        control.attempts.entry(self.key.clone()).and_modify(|it| it.last_needed = now);
+        control.attempts.entry(self.key.clone()).and_modify(|attempts| attempts.last_needed = now);
     }
 }
 
@@ -89,15 +89,15 @@ impl Causes {
             known.is_active &= self.0.contains_key(key);
         }
         for cause in self.0.values() {
-            let is_repeated = control.attention.get(&cause.key).is_some_and(|it| it.is_active);
+            let is_repeated = control.attention.get(&cause.key).is_some_and(|known| known.is_active);
             cause.store(control, now, cause.is_lasting || is_repeated);
         }
         if skip.is_none() {
             // With a long interval, the quiet period must still include one check.
-            let previous = control.heartbeat.as_ref().map_or(now, |it| it.at);
+            let previous = control.heartbeat.as_ref().map_or(now, |heartbeat| heartbeat.at);
             let is_recent = |at: i64| at >= previous.min(now - QUIET_SECONDS);
-            control.attention.retain(|_, it| is_recent(it.last_seen));
-            control.attempts.retain(|_, it| is_recent(it.last_needed));
+            control.attention.retain(|_, cause| is_recent(cause.last_seen));
+            control.attempts.retain(|_, attempts| is_recent(attempts.last_needed));
         }
     }
 }
@@ -125,21 +125,21 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
     let is_covered =
         |command: &str| ["tsinfra apply STACK", "tsinfra plan STACK"].contains(&command);
     let is_healthy =
-        survey.desired.clusters.values().all(|it| members::is_in_sync(survey, it).is_some());
+        survey.desired.clusters.values().all(|cluster| members::is_in_sync(survey, cluster).is_some());
     // The plan's steps are already reported, or are waiting for the window.
     let has_steps = plan.steps.values().any(|step| !step.is_passive());
-    if let Some(advice) = advice.filter(|it| !(is_healthy && has_steps && is_covered(&it.command)))
+    if let Some(advice) = advice.filter(|advice| !(is_healthy && has_steps && is_covered(&advice.command)))
     {
         // A duration in the text changes with every run.
         let text = advice
             .why
             .split(' ')
-            .filter(|it| !it.starts_with(|first: char| first.is_ascii_digit()));
+            .filter(|word| !word.starts_with(|first: char| first.is_ascii_digit()));
         let key = format!("status {}", digest(text.chain([advice.command.as_str()])));
         let run = if advice.why.ends_with(':') { "" } else { " Run" };
         causes.push(Cause::passing(&key, format!("{}{run} `{}`.", advice.why, advice.command)));
     }
-    let known: String = causes.iter().map(|it| it.message.as_str()).collect();
+    let known: String = causes.iter().map(|cause| cause.message.as_str()).collect();
     causes.extend(outages(situation, &known));
     causes.extend(failed_schedules(situation));
     causes.extend(full_volumes(situation));
@@ -155,8 +155,8 @@ fn outages<'a>(situation: &'a Situation, known: &'a str) -> impl Iterator<Item =
     running.filter_map(move |(name, cluster)| {
         // A member that the stack only declares is not down.
         let mut down = members::down_names(observed, cluster);
-        down.retain(|it| {
-            observed.objects.contains_key(&ObjectKey::namespaced(Kind::Pod, &stack.namespace, it))
+        down.retain(|pod| {
+            observed.objects.contains_key(&ObjectKey::namespaced(Kind::Pod, &stack.namespace, pod))
         });
         let key = format!("down {}", digest(down.iter().map(String::as_str)));
         let message = format!(
@@ -164,7 +164,7 @@ fn outages<'a>(situation: &'a Situation, known: &'a str) -> impl Iterator<Item =
             count(down.len(), "member"),
             down.join(", ")
         );
-        (down.len() > 1 || down.first().is_some_and(|it| !known.contains(it)))
+        (down.len() > 1 || down.first().is_some_and(|pod| !known.contains(pod)))
             .then(|| Cause::passing(&key, message))
     })
 }
@@ -173,7 +173,7 @@ fn outages<'a>(situation: &'a Situation, known: &'a str) -> impl Iterator<Item =
 fn waiting(situation: &Situation) -> Option<Cause> {
     let plan = &situation.plan;
     if let Some(refusal) = plan.refusals.first() {
-        let key = format!("refused {}", digest(plan.refusals.iter().map(|it| it.address.as_str())));
+        let key = format!("refused {}", digest(plan.refusals.iter().map(|refusal| refusal.address.as_str())));
         let message = format!(
             "The plan is refused for {}: {}. Run `tsinfra plan STACK`.",
             refusal.address, refusal.reason
@@ -204,13 +204,13 @@ fn failed_schedules(
         .stack
         .backups
         .keys()
-        .flat_map(|name| [Repair::Backup, Repair::Drill].map(|it| (it, name)));
+        .flat_map(|name| [Repair::Backup, Repair::Drill].map(|repair| (repair, name)));
     all.filter_map(|(repair, name)| {
         let key = Control::schedule_key(repair, name);
         let is_same = |command: &str| command == repair.as_str() || command.split(' ').take(2).eq(key.split(' '));
-        let runs = history.runs.iter().rev().filter(|it| is_same(&it.command));
-        let mut failed = runs.take_while(|it| it.result != RunResult::Complete).filter(|it| it.repair.is_some());
-        let last = failed.find(|it| control.last_done.get(&key).is_some_and(|at| *at >= it.started))?;
+        let runs = history.runs.iter().rev().filter(|run| is_same(&run.command));
+        let mut failed = runs.take_while(|run| run.result != RunResult::Complete).filter(|run| run.repair.is_some());
+        let last = failed.find(|run| control.last_done.get(&key).is_some_and(|at| *at >= run.started))?;
         let message = format!(
             "The scheduled {repair} of backup.{name} failed twice, and waits for its next scheduled time. Run {} {}: {}. To try \
              again now, run `tsinfra {repair} STACK {name}`.",

@@ -49,9 +49,9 @@ fn down_members<'a>(
         member.is_serving()
             && member
                 .listed
-                .is_some_and(|(it, _)| topology.running(it).is_ok() && !topology.is_unreachable(it))
+                .is_some_and(|(address, _)| topology.running(address).is_ok() && !topology.is_unreachable(address))
     };
-    Some(members(observed, cluster).filter(|it| !is_up(it)).collect())
+    Some(members(observed, cluster).filter(|member| !is_up(member)).collect())
 }
 
 /// Returns the members that a restart or a replacement would fix. The database must respond, and all other members must be
@@ -122,8 +122,8 @@ pub(super) fn is_in_sync(
 /// Returns the names of a cluster's members that are down. If the database does not respond, only their pods count.
 pub(super) fn down_names(observed: &Observed, cluster: &DesiredCluster) -> Vec<String> {
     let down = down_members(observed, cluster)
-        .unwrap_or_else(|| members(observed, cluster).filter(|it| !it.is_serving()).collect());
-    down.into_iter().map(|it| it.key.name).collect()
+        .unwrap_or_else(|| members(observed, cluster).filter(|member| !member.is_serving()).collect());
+    down.into_iter().map(|member| member.key.name).collect()
 }
 
 /// Returns the clusters that a person may have stopped. The mark of a stop is deleted with the StatefulSets, so earlier checks and
@@ -133,7 +133,7 @@ pub(super) fn possibly_stopped(
     control: &Control,
     history: &History,
 ) -> BTreeSet<String> {
-    let checked = control.heartbeat.as_ref().map_or(0, |it| it.checked_after);
+    let checked = control.heartbeat.as_ref().map_or(0, |heartbeat| heartbeat.checked_after);
     let has_stop =
         history.runs.iter().any(|run| run.id > checked && run.command_kind() == CommandKind::Stop);
     let is_stopped = |name: &&String| match observed.sets_of(name).next() {
@@ -160,7 +160,7 @@ pub(super) fn expandable_claims(
         .flat_map(|cluster| cluster.pools.values().map(move |pool| (cluster, pool)));
     pools.flat_map(move |(cluster, pool)| {
         let set = stack.stateful_set(&cluster.name, &pool.name);
-        let volumes = pool.storage().filter_map(|(content, it)| Some((content, it.max_size?)));
+        let volumes = pool.storage().filter_map(|(content, storage)| Some((content, storage.max_size?)));
         let claims =
             volumes.flat_map(|volume| (0..pool.nodes).map(move |ordinal| (volume, ordinal)));
         claims.filter_map(move |((content, max_size), ordinal)| {

@@ -67,11 +67,11 @@ impl UnattendedRun<'_> {
             if name.is_empty() {
                 key = steps_key(repair.as_str(), &plan, plan.steps.keys());
                 first_step
-                    .extend(plan.steps.values().find(|it| !it.is_passive()).map(|it| &*it.title));
+                    .extend(plan.steps.values().find(|step| !step.is_passive()).map(|step| &*step.title));
             }
         }
         let (control, _) = Situation::check_turn(self.records(), installation).await?;
-        let attempt = control.attempts.get(&key).map_or(0, |it| it.count) + 1;
+        let attempt = control.attempts.get(&key).map_or(0, |attempts| attempts.count) + 1;
         if attempt > ATTEMPTS_MAX {
             return self.stop_repeating(task, (&key, &first_step), notes).await.map(|()| false);
         }
@@ -96,9 +96,9 @@ impl UnattendedRun<'_> {
         let end = match installation.stack.backups.get(name).filter(|_| repair == Repair::Drill) {
             Some(backup) => {
                 let drill = DrillRequest { backup, id: None, with_plan: false };
-                reconciler.drill(&request, &drill, &|_| ()).await.map_err(|it| it.to_string())
+                reconciler.drill(&request, &drill, &|_| ()).await.map_err(|error| error.to_string())
             }
-            None => reconciler.run(&request).await.map(|(_, end)| end).map_err(|it| it.to_string()),
+            None => reconciler.run(&request).await.map(|(_, end)| end).map_err(|error| error.to_string()),
         };
         let title = Control::schedule_key(repair, name).trim_end().to_owned();
         let cause =
@@ -108,8 +108,8 @@ impl UnattendedRun<'_> {
             && (end == Ok(ReconcileEnd::Complete) || is_counted && attempt == ATTEMPTS_MAX);
         let ended = world.now();
         self.update(|control| {
-            control.attempts.entry(key.clone()).and_modify(|it| {
-                (it.count, it.last_needed) = (attempt - u32::from(!is_counted), ended)
+            control.attempts.entry(key.clone()).and_modify(|attempts| {
+                (attempts.count, attempts.last_needed) = (attempt - u32::from(!is_counted), ended)
             });
             if is_over {
                 finish_occurrence(control, &key, started);

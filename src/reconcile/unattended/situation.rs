@@ -83,9 +83,9 @@ impl Situation {
         };
         let mut survey = survey::observe(world, &installation.stack, extend).await?;
         survey::metrics::read(world, &survey.desired, &mut survey.observed).await?;
-        let claims = members::expandable_claims(&survey).filter(|it| it.pod.is_serving());
+        let claims = members::expandable_claims(&survey).filter(|claim| claim.pod.is_serving());
         let mounts = claims
-            .filter_map(|it| Some((it.key.clone(), VolumeMount::find(it.pod, it.key)?)))
+            .filter_map(|claim| Some((claim.key.clone(), VolumeMount::find(claim.pod, claim.key)?)))
             .collect();
         survey.observed.usage =
             world.observe(&ReadScope { mounts, ..ReadScope::default() }).await?.usage;
@@ -106,10 +106,10 @@ impl Situation {
         let cron_job = cron_job_key(namespace, stack);
         // An apply that was killed before it stored its stack has approved steps of a different stack.
         let has_same_stack = |plan: &Plan| {
-            let fields = plan.changes.get(&cron_job).into_iter().flat_map(|it| &it.fields);
-            let mut digests = fields.filter(|it| it.path.contains(ANNOTATION_STACK_DIGEST));
+            let fields = plan.changes.get(&cron_job).into_iter().flat_map(|change| &change.fields);
+            let mut digests = fields.filter(|field| field.path.contains(ANNOTATION_STACK_DIGEST));
             digests
-                .all(|it| it.after.as_ref().is_some_and(|digest| *digest == *installation.digest))
+                .all(|field| field.after.as_ref().is_some_and(|digest| *digest == *installation.digest))
         };
         let unfinished = journal::unfinished(&history, &control.settled).into_iter();
         let unfinished = unfinished.filter_map(|(repair, run)| {
@@ -141,7 +141,7 @@ impl Situation {
             cron_job_key(namespace, stack),
         ];
         let [control, lease, cron_job] = records.get(keys).await.map_err(Skip::Failed)?;
-        let control = Control::from_config_map(control.as_ref().map(|it| &*it.value))
+        let control = Control::from_config_map(control.as_ref().map(|live| &*live.value))
             .map_err(Skip::Failed)?;
         // Clocks may differ, so this only saves a wait. Taking the lock does not depend on any clock.
         let is_alive = |lock: &StackLock| {
@@ -151,8 +151,8 @@ impl Situation {
         let why = match lease.as_ref().and_then(StackLock::from_lease).filter(is_alive) {
             _ if control.pause.is_some() => "Unattended runs are paused.".to_owned(),
             Some(lock) => format!("The stack is locked by {}.", lock.holder),
-            None if cron_job.is_none_or(|it| {
-                it.annotation(ANNOTATION_STACK_DIGEST) != Some(&installation.digest)
+            None if cron_job.is_none_or(|cron_job| {
+                cron_job.annotation(ANNOTATION_STACK_DIGEST) != Some(&installation.digest)
             }) =>
             {
                 "A person has applied a different stack.".to_owned()
@@ -164,7 +164,7 @@ impl Situation {
 
     /// Returns the allow-list for those of these kinds of work that the stack allows.
     pub(super) fn policy(&self, repairs: &[Repair]) -> Policy {
-        let allowed = repairs.iter().filter(|it| self.settings.allow.contains(it));
+        let allowed = repairs.iter().filter(|repair| self.settings.allow.contains(repair));
         let unfinished = self.unfinished.iter().filter(|(_, repair, _)| repairs.contains(repair));
         Policy {
             allow: allowed.copied().map(StepKind::Repair).collect(),
@@ -175,15 +175,15 @@ impl Situation {
     /// Returns the window for a kind of work. An apply that had its own window is finished in that window.
     pub(super) fn window(&self, repair: Repair) -> Option<MaintenanceWindow> {
         let approvals =
-            self.unfinished.iter().filter(|it| it.1 == repair && repair == Repair::FinishApproved);
+            self.unfinished.iter().filter(|run| run.1 == repair && repair == Repair::FinishApproved);
         let mut runs =
-            approvals.filter_map(|(id, ..)| self.history.runs.iter().find(|it| it.id == *id));
-        runs.find_map(|it| it.window.clone()).or_else(|| self.settings.window.clone())
+            approvals.filter_map(|(id, ..)| self.history.runs.iter().find(|run| run.id == *id));
+        runs.find_map(|run| run.window.clone()).or_else(|| self.settings.window.clone())
     }
 
     /// Stores what later runs need to know about this observation.
     pub(super) fn remember(&self, control: &mut Control) {
-        let ailing: BTreeSet<String> = members::ailing(&self.survey).map(|it| it.key).collect();
+        let ailing: BTreeSet<String> = members::ailing(&self.survey).map(|member| member.key).collect();
         control.first_seen.retain(|key, _| ailing.contains(key));
         for key in ailing {
             control.first_seen.entry(key).or_insert(self.now);

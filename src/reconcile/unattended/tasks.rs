@@ -60,7 +60,7 @@ pub(super) fn due(repair: Repair, situation: &Situation) -> Vec<Task> {
     };
     let ailing = |ailment: Ailment, seconds: u64| {
         members::ailing(&situation.survey)
-            .filter(move |it| it.ailment == ailment && has_lasted(&it.key, seconds))
+            .filter(move |member| member.ailment == ailment && has_lasted(&member.key, seconds))
     };
     let backups = situation.survey.stack.backups.values();
     match repair {
@@ -70,24 +70,24 @@ pub(super) fn due(repair: Repair, situation: &Situation) -> Vec<Task> {
         | Repair::RenewCertificates
         | Repair::SeparateReplicas => {}
         Repair::RestartStuck => {
-            work.extend(ailing(Ailment::Stuck, STUCK_SECONDS).map(|it| Work::Restart(it.name)))
+            work.extend(ailing(Ailment::Stuck, STUCK_SECONDS).map(|member| Work::Restart(member.name)))
         }
         // An unfinished replacement is already in `work`.
         Repair::ReplaceMember if !work.is_empty() => {}
         Repair::ReplaceMember => {
             let lost = ailing(Ailment::Lost, situation.settings.replace_after_seconds).next();
-            work.extend(lost.map(|it| replacement(situation, &it)));
+            work.extend(lost.map(|member| replacement(situation, &member)));
         }
         Repair::ExpandVolumes => {
             let claims = members::expandable_claims(&situation.survey);
             let sizes = claims
-                .filter_map(|it| Some((it.key.clone(), larger_size(situation, &it)?.to_string())));
+                .filter_map(|claim| Some((claim.key.clone(), larger_size(situation, &claim)?.to_string())));
             work.extend(sizes.map(|size| Work::Expand([size].into())));
         }
         Repair::Backup | Repair::Drill => work.extend(
             backups
-                .filter(|it| is_scheduled(repair, it, situation))
-                .map(|it| Work::Scheduled(it.name.clone())),
+                .filter(|backup| is_scheduled(repair, backup, situation))
+                .map(|backup| Work::Scheduled(backup.name.clone())),
         ),
     }
     work.into_iter().map(|work| Task { repair, work }).collect()
@@ -105,8 +105,8 @@ fn selection(repair: Repair, situation: &Situation) -> Option<Selection> {
     let blocked = StepGraph::new(&plan.steps).with_dependents(unapproved.iter().copied());
     let objects = |ids: &mut dyn Iterator<Item = &StepId>| -> BTreeSet<&ObjectKey> {
         ids.map(|id| &plan.steps[id])
-            .filter(|it| !it.is_passive())
-            .filter_map(|it| it.action.object())
+            .filter(|step| !step.is_passive())
+            .filter_map(|step| step.action.object())
             .collect()
     };
     let excluded = objects(&mut unapproved.iter().copied());
@@ -127,11 +127,11 @@ fn selection(repair: Repair, situation: &Situation) -> Option<Selection> {
 fn replacement(situation: &Situation, member: &members::AilingMember<'_>) -> Work {
     let (name, database) = (&member.name, &member.cluster.database);
     let last = situation.control.last_done.get(REPLACEMENT);
-    let is_damaged = unrepaired(&situation.survey.observed, database).iter().any(|it| it != name);
+    let is_damaged = unrepaired(&situation.survey.observed, database).iter().any(|pod| pod != name);
     let why = if is_damaged || !situation.control.in_sync.contains(&database.cluster) {
         "the other replicas were not known to be in sync before the failure"
     } else if last
-        .is_some_and(|it| it.saturating_add_unsigned(REPLACEMENT_INTERVAL_SECONDS) > situation.now)
+        .is_some_and(|last| last.saturating_add_unsigned(REPLACEMENT_INTERVAL_SECONDS) > situation.now)
     {
         "another member was replaced in the last 24 hours"
     } else {
@@ -152,7 +152,7 @@ pub(super) fn larger_size(situation: &Situation, claim: &ExpandableClaim<'_>) ->
         .get(claim.key)?
         .as_ref()
         .ok()
-        .filter(|it| it.percent() >= FULL_PERCENT)?;
+        .filter(|usage| usage.percent() >= FULL_PERCENT)?;
     let (request, capacity) =
         (claim.live.as_claim().request()?, bytes(claim.live.as_claim().capacity()?));
     if bytes(request) > capacity {
@@ -160,7 +160,7 @@ pub(super) fn larger_size(situation: &Situation, claim: &ExpandableClaim<'_>) ->
     }
     let gibibytes = capacity.saturating_add(capacity / 2).div_ceil(GIB);
     let larger: Quantity = format!("{gibibytes}Gi").parse().ok()?;
-    Some(larger.min(claim.max_size)).filter(|it| it.bytes() > capacity)
+    Some(larger.min(claim.max_size)).filter(|size| size.bytes() > capacity)
 }
 
 /// True if a scheduled time has passed since the last backup or drill. Several missed times are made up once.
@@ -177,6 +177,6 @@ fn is_scheduled(repair: Repair, backup: &BackupSpec, situation: &Situation) -> b
     };
     let last =
         control.last_done.get(&Control::schedule_key(repair, &backup.name)).unwrap_or(installed);
-    let next = schedule.as_ref().and_then(|it| it.next_after(*last, &settings.timezone));
-    has_subject && next.is_some_and(|it| it <= *now)
+    let next = schedule.as_ref().and_then(|schedule| schedule.next_after(*last, &settings.timezone));
+    has_subject && next.is_some_and(|next| next <= *now)
 }

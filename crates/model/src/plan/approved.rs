@@ -14,11 +14,11 @@ impl Plan {
     /// if the new plan only finishes the work of `approved`.
     pub fn first_unapproved(&self, approved: &Self) -> Option<String> {
         let forced =
-            self.conflicts.iter().find(|it| it.is_forced && !approved.conflicts.contains(it));
-        let forced = forced.map(|it| {
+            self.conflicts.iter().find(|conflict| conflict.is_forced && !approved.conflicts.contains(conflict));
+        let forced = forced.map(|conflict| {
             format!(
                 "overwrites field {} of {}, which was set by `{}`",
-                it.field, it.object, it.manager
+                conflict.field, conflict.object, conflict.manager
             )
         });
         let changed = || {
@@ -39,11 +39,11 @@ impl Plan {
     pub fn steps_approved_by(&self, approved: &Self) -> BTreeSet<&StepId> {
         let departing = approved.departing_members();
         let forced =
-            self.conflicts.iter().filter(|it| it.is_forced && !approved.conflicts.contains(it));
+            self.conflicts.iter().filter(|conflict| conflict.is_forced && !approved.conflicts.contains(conflict));
         let changed =
             self.changes.iter().filter(|(key, change)| !is_approved(key, change, approved));
         let new: BTreeSet<&ObjectKey> =
-            forced.map(|it| &it.object).chain(changed.map(|(key, _)| key)).collect();
+            forced.map(|conflict| &conflict.object).chain(changed.map(|(key, _)| key)).collect();
         // A new plan may choose other targets for the replicas of the same departing members.
         let drains = |step: &Step| {
             let Until::Database { cluster, fact: DatabaseCondition::ReplicasOn { .. } } =
@@ -52,8 +52,8 @@ impl Plan {
                 return false;
             };
             let departing = |plan: &Self| {
-                let impacts = plan.impacts.iter().filter(|it| it.cluster == self.called(cluster));
-                impacts.flat_map(|it| it.departing.clone()).collect::<BTreeSet<String>>()
+                let impacts = plan.impacts.iter().filter(|impact| impact.cluster == self.called(cluster));
+                impacts.flat_map(|impact| impact.departing.clone()).collect::<BTreeSet<String>>()
             };
             step.risk <= Risk::Moves
                 && !departing(self).is_empty()
@@ -61,7 +61,7 @@ impl Plan {
         };
         let is_covered = |(id, step): &(&StepId, &Step)| {
             (is_step_approved(id, step, approved, &departing) || drains(step))
-                && !step.action.object().is_some_and(|it| new.contains(it))
+                && !step.action.object().is_some_and(|object| new.contains(object))
         };
         self.steps.iter().filter(is_covered).map(|(id, _)| id).collect()
     }

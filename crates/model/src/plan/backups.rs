@@ -33,9 +33,9 @@ impl Plan {
             let BackupTask::Select { part, .. } = &action.task else { return None };
             let cluster = action.database.cluster.as_str();
             let is_end =
-                |it: &BackupAction| it.task == BackupTask::Verify && it.database.cluster == cluster;
-            let (verify, _) = self.backup_actions().find(|(_, it)| is_end(it))?;
-            Some((cluster, part.as_ref().map_or("", |it| it.target.as_str()), verify))
+                |other: &BackupAction| other.task == BackupTask::Verify && other.database.cluster == cluster;
+            let (verify, _) = self.backup_actions().find(|(_, other)| is_end(other))?;
+            Some((cluster, part.as_ref().map_or("", |part| part.target.as_str()), verify))
         })
     }
 }

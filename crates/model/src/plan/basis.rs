@@ -62,7 +62,7 @@ impl MembershipSnapshot {
         });
         Self {
             databases: databases
-                .map(|(name, it)| (name.clone(), (it.replicas, it.keep_days)))
+                .map(|(name, database)| (name.clone(), (database.replicas, database.keep_days)))
                 .chain(ttls)
                 .collect(),
             cluster_id: topology.cluster_id.clone(),

@@ -87,7 +87,7 @@ impl Step {
     /// other members.
     pub fn removes_failed_member(&self) -> bool {
         matches!(self.action, Action::Execute { .. })
-            && self.expects.iter().any(|it| matches!(it, Expect::MemberLost { .. }))
+            && self.expects.iter().any(|expect| matches!(expect, Expect::MemberLost { .. }))
     }
 
     pub fn has_effect(&self, effect: StepEffect) -> bool {

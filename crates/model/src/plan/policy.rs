@@ -36,12 +36,12 @@ const EFFECTS: [(&str, StepEffect); 9] = [
 
 impl StepKind {
     pub fn all() -> impl Iterator<Item = (&'static str, Self)> + Clone {
-        let effects = EFFECTS.into_iter().map(|(name, it)| (name, Self::Effect(it)));
-        effects.chain(Repair::ALL.map(|it| (it.as_str(), Self::Repair(it))))
+        let effects = EFFECTS.into_iter().map(|(name, effect)| (name, Self::Effect(effect)));
+        effects.chain(Repair::ALL.map(|repair| (repair.as_str(), Self::Repair(repair))))
     }
 
     pub fn as_str(self) -> &'static str {
-        Self::all().find(|(_, it)| *it == self).map_or("", |(name, _)| name)
+        Self::all().find(|(_, kind)| *kind == self).map_or("", |(name, _)| name)
     }
 }
 
@@ -50,9 +50,9 @@ impl FromStr for StepKind {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let word = text.trim().replace('_', "-").to_ascii_lowercase();
-        Self::all().find(|(name, _)| *name == word).map(|(_, it)| it).ok_or_else(|| {
+        Self::all().find(|(name, _)| *name == word).map(|(_, kind)| kind).ok_or_else(|| {
             let names = Self::all().map(|(name, _)| name);
-            let hint = nearest(&word, names.clone()).map(|it| format!("Did you mean `{it}`? "));
+            let hint = nearest(&word, names.clone()).map(|near| format!("Did you mean `{near}`? "));
             let all = names.collect::<Vec<&str>>().join(", ");
             format!(
                 "unknown kind of step `{}`. {}The kinds are {all}",
@@ -76,7 +76,7 @@ impl Policy {
         let allows = |repair: Repair| self.allow.contains(&StepKind::Repair(repair));
         let earlier = self.unfinished.iter().filter(|(repair, _)| allows(*repair));
         let continued: BTreeSet<&StepId> =
-            earlier.flat_map(|(_, it)| plan.steps_approved_by(it)).collect();
+            earlier.flat_map(|(_, approved)| plan.steps_approved_by(approved)).collect();
         // A restart, a move or a backup first clears stalled replication, which changes no data and no object.
         let needs_replication = plan.steps.values().any(Step::needs_current_replicas);
         let is_allowed = |id: &StepId| {
@@ -87,7 +87,7 @@ impl Policy {
             step.is_passive()
                 || needs_replication && step.clears_stall(id)
                 || is_repair && !deletes_rows
-                || required_effects(plan, step).is_some_and(|it| it.is_subset(&self.allow))
+                || required_effects(plan, step).is_some_and(|effects| effects.is_subset(&self.allow))
         };
         let order = plan.order().unwrap_or_else(|_| plan.steps.keys().collect());
         order.into_iter().filter(|id| !is_allowed(id)).collect()
@@ -119,14 +119,14 @@ fn backup_kind(step: &Step) -> Option<Repair> {
 /// True if a step changes more of the CronJob than its stored stack. Only a person decides whether unattended runs exist, which
 /// program they run, and what they may do when.
 fn changes_unattended_runs(plan: &Plan, step: &Step) -> bool {
-    let Some(key) = step.action.object().filter(|it| it.kind == Kind::CronJob) else {
+    let Some(key) = step.action.object().filter(|key| key.kind == Kind::CronJob) else {
         return false;
     };
     let stores_stack = |path: &str| {
         [ANNOTATION_STORED_STACK, ANNOTATION_STACK_DIGEST].iter().any(|name| path.contains(name))
     };
-    let mut fields = plan.changes.get(key).into_iter().flat_map(|it| &it.fields);
-    !matches!(step.action, Action::Update { .. }) || !fields.all(|it| stores_stack(&it.path))
+    let mut fields = plan.changes.get(key).into_iter().flat_map(|change| &change.fields);
+    !matches!(step.action, Action::Update { .. }) || !fields.all(|field| stores_stack(&field.path))
 }
 
 /// Returns the effects that together allow a step, or `None` if no list of effects allows it.

@@ -201,7 +201,7 @@ fn partly_selected_cluster<'a>(
     };
     let is_unselected = |(key, part): (&ObjectKey, &ObjectOwner)| {
         let is_of = part.cluster.as_ref() == Some(cluster) && part.pool.is_some();
-        is_of && is_same_kind(key) && !named.iter().any(|it| it.matches(key, part))
+        is_of && is_same_kind(key) && !named.iter().any(|address| address.matches(key, part))
     };
     parts.iter().any(is_unselected).then_some(cluster)
 }
@@ -484,7 +484,7 @@ fn sets_of<'a>(
     parts: &ObjectOwners,
 ) -> BTreeSet<ObjectKey> {
     let names: BTreeSet<&str> =
-        addresses.into_iter().filter_map(|it| Some(names::split_address(it)?.0)).collect();
+        addresses.into_iter().filter_map(|address| Some(names::split_address(address)?.0)).collect();
     let sets = parts.keys().filter(|key| key.kind == Kind::StatefulSet);
     sets.filter(|key| names.contains(key.name.as_str())).cloned().collect()
 }

@@ -37,14 +37,14 @@ impl<'a> Model<'a> {
                 let set = &pool.desired.stateful_set;
                 sets.insert(set, (position, index));
                 let members = pool.members.iter().enumerate();
-                pods.extend(members.map(|(ordinal, it)| (host(it.address), (set, ordinal))));
+                pods.extend(members.map(|(ordinal, member)| (host(member.address), (set, ordinal))));
             }
         }
         Self { clusters, sets, pods }
     }
 
     pub fn cluster(&self, name: &str) -> Option<&ClusterModel<'a>> {
-        self.clusters.get(self.clusters.binary_search_by_key(&name, |it| it.name).ok()?)
+        self.clusters.get(self.clusters.binary_search_by_key(&name, |cluster| cluster.name).ok()?)
     }
 
     /// All pools, by cluster and then in start order.

@@ -39,11 +39,11 @@ pub fn resolve(
     observed: &Observed,
     name: &str,
 ) -> Result<(ObjectKey, ResourceAddress), MemberNameError> {
-    let pools = desired.clusters.iter().flat_map(|(cluster, it)| {
-        it.pools.iter().map(move |pool| (stack.pool_address(cluster, &pool.name), pool))
+    let pools = desired.clusters.iter().flat_map(|(cluster, desired)| {
+        desired.pools.iter().map(move |pool| (stack.pool_address(cluster, &pool.name), pool))
     });
     let members = pools.flat_map(|(address, pool)| {
-        (0..pool.replicas()).map(move |it| (names::pod(&pool.stateful_set, it), address.clone()))
+        (0..pool.replicas()).map(move |ordinal| (names::pod(&pool.stateful_set, ordinal), address.clone()))
     });
     let members: Vec<(ObjectKey, ResourceAddress)> = members.collect();
     let has_name = |pod: &ObjectKey| pod.name == name || pod.to_string() == name;

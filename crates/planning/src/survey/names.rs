@@ -17,7 +17,7 @@ pub fn with_initial_names(stack: &Stack) -> Stack {
 /// Returns the object names in the state, and the inherited names of the clusters that the state lacks.
 pub(super) fn in_effect(stack: &Stack, observed: &Observed) -> NameIndex {
     let is_new = |cluster: &str| {
-        observed.inventory.as_ref().is_none_or(|it| !it.clusters.contains_key(cluster))
+        observed.inventory.as_ref().is_none_or(|state| !state.clusters.contains_key(cluster))
     };
     stack.with_inherited_names(observed.names(), is_new)
 }

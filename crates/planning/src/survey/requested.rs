@@ -41,15 +41,15 @@ pub async fn restart(
     };
     let selection = Selection { targets, ..Selection::default() };
     selection.check(&parts, ["the address"; 2])?;
-    let sets = desired.clusters.values().flat_map(|it| &it.pools).map(|pool| &pool.stateful_set);
+    let sets = desired.clusters.values().flat_map(|cluster| &cluster.pools).map(|pool| &pool.stateful_set);
     let is_named = |set: &&_| {
         selection.is_all()
             || parts
                 .get(*set)
-                .is_some_and(|part| selection.targets.iter().any(|it| it.matches(set, part)))
+                .is_some_and(|part| selection.targets.iter().any(|target| target.matches(set, part)))
     };
     let pods = sets.filter(is_named).flat_map(|set| observed.pods_of(set));
-    let pods = pods.filter(|(key, _)| member.as_ref().is_none_or(|it| it == *key));
+    let pods = pods.filter(|(key, _)| member.as_ref().is_none_or(|member| member == *key));
     let pods = pods.map(|(_, pod)| pod.uid().to_owned()).collect();
     Ok(Operation::Restart {
         command: command("restart", address),
@@ -126,8 +126,8 @@ pub async fn vacate(world: &dyn World, stack: &Stack, name: &str) -> Result<Oper
     // The volumes of a deleted Node still refer to it.
     let volumes = observed.of_kind(Kind::PersistentVolume);
     let deleted =
-        || volumes.filter_map(|(_, it)| node_of_volume(&it.value)).find(|it| *it == given);
-    let Some(node) = nodes().find(|it| *it == given).or_else(labeled).or_else(deleted) else {
+        || volumes.filter_map(|(_, volume)| node_of_volume(&volume.value)).find(|node| *node == given);
+    let Some(node) = nodes().find(|node| *node == given).or_else(labeled).or_else(deleted) else {
         let near = nearest(given, nodes()).map(str::to_owned);
         return Err(NodeNameError::NotFound { name: given.to_owned(), near }.into());
     };

@@ -39,7 +39,7 @@ pub(super) async fn read(
     }
     scope.lists.extend(owners.iter().flat_map(PreviousOwner::record_lists));
     // An operator can run in any namespace.
-    if owners.iter().any(|it| matches!(it, PreviousOwner::Operator { .. })) {
+    if owners.iter().any(|owner| matches!(owner, PreviousOwner::Operator { .. })) {
         scope.optional_lists.push(ListRequest {
             kind: Kind::Pod,
             namespace: None,

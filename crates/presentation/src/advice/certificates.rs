@@ -22,7 +22,7 @@ const LIFETIME_PARTS: i32 = 4;
 /// Returns the next command if a member's certificate expires soon. Only an apply gives members a new certificate.
 pub(super) fn next(survey: &StackSurvey, invocation: &Invocation, now: &str) -> Option<Advice> {
     let now = now.parse().ok()?;
-    let (why, command) = survey.stack.clusters.values().find_map(|it| problem(survey, it, now))?;
+    let (why, command) = survey.stack.clusters.values().find_map(|cluster| problem(survey, cluster, now))?;
     Some(Advice { why, command: invocation.command(command) })
 }
 
@@ -35,15 +35,15 @@ fn problem(
     let secret = mount::mounted_key(stack, cluster)?;
     let generated = certificates::key(stack, cluster).and_then(|key| observed.objects.get(&key));
     let pods = observed.objects.of_cluster(&cluster.name).filter(|(key, _)| key.kind == Kind::Pod);
-    let generated = generated.map(|it| &*it.value);
+    let generated = generated.map(|live| &*live.value);
     let expiry = pods.filter_map(|(_, pod)| served::expiry(&pod.value, generated)).min()?;
     let supplied = match observed.supplied_certificates.get(&secret) {
         Some(Err(reason)) => return Some((format!("{}.", capitalized(reason)), "plan STACK")),
-        supplied => supplied.and_then(|it| it.as_ref().ok()),
+        supplied => supplied.and_then(|read| read.as_ref().ok()),
     };
-    let lifetime = supplied.map(|it| it.expiry.duration_since(it.valid_from) / LIFETIME_PARTS);
+    let lifetime = supplied.map(|certificate| certificate.expiry.duration_since(certificate.valid_from) / LIFETIME_PARTS);
     let remaining = expiry.duration_since(now);
-    if remaining > lifetime.map_or(WARN_BEFORE_EXPIRY, |it| it.min(WARN_BEFORE_EXPIRY)) {
+    if remaining > lifetime.map_or(WARN_BEFORE_EXPIRY, |quarter| quarter.min(WARN_BEFORE_EXPIRY)) {
         return None;
     }
     let when = match usize::try_from(remaining.as_hours() / 24) {

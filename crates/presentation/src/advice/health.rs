@@ -79,8 +79,8 @@ pub(super) fn degraded(
         (0..pool.replicas()).map(move |ordinal| observed.member(name, &pool.stateful_set, ordinal))
     });
     let members: Vec<_> = members.collect();
-    let mut unlisted = members.iter().filter(|it| it.is_serving() && it.listed.is_none());
-    if let Some(member) = unlisted.find(|it| it.claim_with_member_id().is_some()) {
+    let mut unlisted = members.iter().filter(|member| member.is_serving() && member.listed.is_none());
+    if let Some(member) = unlisted.find(|member| member.claim_with_member_id().is_some()) {
         return Some(format!("{} is ready, but the database no longer lists it", member.key.name));
     }
     // A move takes a group out of sync for a while.
@@ -91,7 +91,7 @@ pub(super) fn degraded(
         let groups: Vec<&str> = topology.leaderless.iter().map(String::as_str).collect();
         return Some(format!("Writes to {cluster_address} can fail: {}", summarize_names(&groups)));
     }
-    let changed = members.iter().filter_map(|it| readiness_changed(it.pod?)).max();
+    let changed = members.iter().filter_map(|member| readiness_changed(member.pod?)).max();
     let is_recent =
         changed.zip(unix_seconds(now)).is_some_and(|(at, now)| now - at < CATCH_UP_SECONDS);
     // A pod that is not ready is the better explanation.

@@ -32,7 +32,7 @@ pub(super) fn first(survey: &StackSurvey, now: &str) -> Option<HealthProblem> {
     let clusters =
         survey.desired.clusters.iter().filter(|(name, _)| !health::is_stopped(survey, name));
     let mut problems: Vec<HealthProblem> =
-        clusters.flat_map(|(name, it)| cluster_problems(survey, name, it, now)).collect();
+        clusters.flat_map(|(name, cluster)| cluster_problems(survey, name, cluster, now)).collect();
     problems.sort_by_key(|problem| (problem.is_transient, problem.is_explained_by_plan));
     problems.into_iter().next()
 }
@@ -62,7 +62,7 @@ fn cluster_problems(
         ))];
     }
     // Members that the stack newly declares are a pending change, not a problem.
-    let listed = topology.map(|it| it.members.keys().map(|address| host(address)).collect());
+    let listed = topology.map(|topology| topology.members.keys().map(|address| host(address)).collect());
     let pod_problems =
         cluster.pools.iter().flat_map(|pool| pool_problems(pool, observed, listed.as_ref(), now));
     let mut found: Vec<HealthProblem> = pod_problems.collect();
@@ -85,14 +85,14 @@ fn cluster_problems(
     }
     for (address, member) in topology.into_iter().flat_map(|topology| &topology.members) {
         let pod = ObjectKey::namespaced(Kind::Pod, &survey.stack.namespace, host(address));
-        let is_reported = found.iter().any(|it| it.member.as_ref() == Some(&pod));
+        let is_reported = found.iter().any(|problem| problem.member.as_ref() == Some(&pod));
         let stores =
-            cluster.pools.iter().any(|it| it.role.stores_data() && it.addresses.contains(address));
+            cluster.pools.iter().any(|pool| pool.role.stores_data() && pool.addresses.contains(address));
         let is_unhealthy = match member.state {
             MemberState::Unknown => true,
             MemberState::ReadOnly => stores,
             MemberState::Leaving => {
-                topology.is_some_and(|it| it.blocked_removals.contains(address))
+                topology.is_some_and(|topology| topology.blocked_removals.contains(address))
             }
             MemberState::Running => false,
         };

@@ -49,23 +49,23 @@ impl UnattendedStatus {
         let installed = unix_seconds(
             observed.objects.get(&cron_job_key(namespace, name))?.metadata().created_at()?,
         );
-        let value = |key: ObjectKey| observed.objects.get(&key).map(|it| &*it.value);
+        let value = |key: ObjectKey| observed.objects.get(&key).map(|live| &*live.value);
         let history =
             History::from_config_map(value(History::key(namespace, name))).unwrap_or_default();
         Some(Control::from_config_map(value(Control::key(namespace, name))).map(|control| {
             let (last, checked_after) = control
                 .heartbeat
                 .as_ref()
-                .map_or((installed, 0), |it| (it.at.max(installed), it.checked_after));
+                .map_or((installed, 0), |heartbeat| (heartbeat.at.max(installed), heartbeat.checked_after));
             let is_running = observed.of_kind(Kind::Pod).any(|(_, pod)| {
                 pod.label(LABEL_UNATTENDED) == Some(name) && LiveObject::is_ready(pod)
             });
             let silent = now.saturating_sub(last).max(0).unsigned_abs();
-            let schedules = stack.backups.values().flat_map(|it| {
+            let schedules = stack.backups.values().flat_map(|backup| {
                 // A stopped cluster takes no backups. A drill needs only the repository.
-                let is_up = observed.shutdown(name, &it.cluster).is_none();
-                let backups = it.schedule.as_ref().filter(|_| is_up);
-                [(Repair::Backup, backups, &it.name), (Repair::Drill, it.drill.as_ref(), &it.name)]
+                let is_up = observed.shutdown(name, &backup.cluster).is_none();
+                let backups = backup.schedule.as_ref().filter(|_| is_up);
+                [(Repair::Backup, backups, &backup.name), (Repair::Drill, backup.drill.as_ref(), &backup.name)]
             });
             let scheduled = schedules.filter_map(|(repair, schedule, backup)| {
                 let key = Control::schedule_key(repair, backup);
@@ -79,15 +79,15 @@ impl UnattendedStatus {
                 every_seconds: settings.every_seconds,
                 next_run: settings
                     .schedule()
-                    .and_then(|it| it.next_after(now, "UTC"))
+                    .and_then(|schedule| schedule.next_after(now, "UTC"))
                     .filter(|_| control.pause.is_none()),
                 scheduled: scheduled.collect(),
                 is_outdated: history
                     .runs
                     .iter()
-                    .any(|it| it.id > checked_after && it.repair.is_none() && it.steps > 0),
+                    .any(|run| run.id > checked_after && run.repair.is_none() && run.steps > 0),
                 silent_seconds: Some(silent)
-                    .filter(|it| !is_running && *it > 2 * settings.every_seconds + START_SECONDS),
+                    .filter(|seconds| !is_running && *seconds > 2 * settings.every_seconds + START_SECONDS),
                 control,
             }
         }))
@@ -95,7 +95,7 @@ impl UnattendedStatus {
 
     /// What needed a person at the last check.
     pub fn attention(&self) -> impl Iterator<Item = &Attention> {
-        self.control.attention.values().filter(|it| it.is_active && !self.is_outdated)
+        self.control.attention.values().filter(|cause| cause.is_active && !self.is_outdated)
     }
 
     pub fn next(&self, stack: &Stack, invocation: &Invocation) -> Option<Advice> {
@@ -121,7 +121,7 @@ impl UnattendedStatus {
         }
         let message = &self.attention().next()?.message;
         let named =
-            message.split('`').skip(1).step_by(2).find_map(|it| it.strip_prefix("tsinfra "));
+            message.split('`').skip(1).step_by(2).find_map(|code| code.strip_prefix("tsinfra "));
         advice("The last unattended run needs attention.", named.unwrap_or("history STACK"))
     }
 }

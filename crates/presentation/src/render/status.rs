@@ -124,7 +124,7 @@ fn pod_row(
     let node = live.and_then(|pod| pod.as_pod().node_name()).unwrap_or("-").to_owned();
     let (database, regions) = database_cells(cluster, &name, observed);
     let member = names::set_of_pod(&key).zip(names::ordinal(&key));
-    let member = member.map(|(set, it)| observed.member(&cluster.database.cluster, &set, it));
+    let member = member.map(|(set, ordinal)| observed.member(&cluster.database.cluster, &set, ordinal));
     let claim = claims(observed, member.as_ref());
     MemberRow { claim, name, title, pod, node, database, regions }
 }
@@ -201,7 +201,7 @@ pub fn database_line(cluster: &DesiredCluster, observed: &Observed) -> String {
         }
         Some(DatabaseView::Unreachable { why }) => {
             let is_stuck = observed
-                .is_leader_hung(&cluster.database, cluster.pools.iter().map(|it| &it.stateful_set));
+                .is_leader_hung(&cluster.database, cluster.pools.iter().map(|pool| &pool.stateful_set));
             let more = if is_stuck {
                 ". The leader appears to be hung; run `tsinfra apply` to restart it"
             } else {
@@ -242,7 +242,7 @@ fn topology_lines(topology: &Topology, words: &EngineTerms) -> String {
     let lines = roles
         .chain(
             LeaderCounts::from_topology(topology)
-                .map(|it| leaders::line(&it, &capitalized(words.id_prefix))),
+                .map(|counts| leaders::line(&counts, &capitalized(words.id_prefix))),
         )
         .chain(topology.busy_reason().map(|why| format!("Not stable: {why}{more}")));
     lines.map(|line| wrap(&escape_untrusted(&line), "  ", "    ") + "\n").collect()
@@ -266,7 +266,7 @@ pub fn next(advice: &Advice) -> String {
 }
 
 pub fn next_json(advice: Option<&Advice>) -> Value {
-    json!(advice.map(|it| json!({ "why": it.why, "command": it.command })))
+    json!(advice.map(|advice| json!({ "why": advice.why, "command": advice.command })))
 }
 
 pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
@@ -310,9 +310,9 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed) -> String {
             reasons.push_str(&colocated(counts, driver(engine).info().terms));
         }
         reasons.push_str(&replication::text(&health(desired, cluster, observed)));
-        let spread = stack.clusters.get(&cluster.database.cluster).and_then(|it| it.spread);
+        let spread = stack.clusters.get(&cluster.database.cluster).and_then(|declared| declared.spread);
         let deployment = Deployment::observe(observed, &cluster.database);
-        reasons.extend(deployment.map(|it| tolerance::text(&it, spread)));
+        reasons.extend(deployment.map(|deployment| tolerance::text(&deployment, spread)));
         reasons.push_str(&super::backups::status(stack, observed, &cluster.database.cluster));
         if !reasons.is_empty() {
             text.push('\n');
@@ -346,7 +346,7 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
             })
             .collect();
         let (view, health) = (observed.databases.get(name), health(desired, cluster, observed));
-        let spread = stack.clusters.get(name).and_then(|it| it.spread);
+        let spread = stack.clusters.get(name).and_then(|declared| declared.spread);
         let deployment = Deployment::observe(observed, &cluster.database);
         (
             stack.cluster_address(name).name().to_owned(),
@@ -356,7 +356,7 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
                 "shutdown": shutdown(cluster, observed),
                 "unclean_stops": health.unclean_stops,
                 "pending_restart": health.pending_restart,
-                "failure_tolerance": deployment.map(|it| tolerance::json(&it, spread)),
+                "failure_tolerance": deployment.map(|deployment| tolerance::json(&deployment, spread)),
             }),
         )
     });

@@ -16,7 +16,7 @@ pub fn takeover_patch(
     if ObjectView(live).uid() != Some(uid) {
         return Err(format!("{key} was replaced by a new object with the same name"));
     }
-    let [wanted, owner] = [patch, live].map(|it| ObjectView(it).label(LABEL_STACK));
+    let [wanted, owner] = [patch, live].map(|object| ObjectView(object).label(LABEL_STACK));
     if wanted.is_some() && owner.is_some() && wanted != owner {
         return Err(format!("{key} was adopted by another stack"));
     }

@@ -53,8 +53,8 @@ impl<'a> WindowGate<'a> {
     pub fn admit(&mut self, plan: &Plan, step: &Step, now: i64) -> Result<(), Postponement> {
         let stops_all = step.has_effect(StepEffect::StopsDatabase)
             && !matches!(step.until, Until::MemberRejoined { .. });
-        let stopped = step.action.object().filter(|_| stops_all).map(|it| plan.cluster_of(it));
-        if !is_disruptive(step) || stopped.as_ref().is_some_and(|it| self.stopping.contains(it)) {
+        let stopped = step.action.object().filter(|_| stops_all).map(|object| plan.cluster_of(object));
+        if !is_disruptive(step) || stopped.as_ref().is_some_and(|cluster| self.stopping.contains(cluster)) {
             return Ok(());
         }
         let is_restart = !step.has_effect(StepEffect::MovesData);
@@ -63,7 +63,7 @@ impl<'a> WindowGate<'a> {
             true if stops_all => 2 * RESTART_SECONDS,
             true => RESTART_SECONDS,
             false => copy_seconds(plan, step)
-                .map_or(UNKNOWN_MOVE_SECONDS, |it| it.saturating_add(MOVE_SECONDS)),
+                .map_or(UNKNOWN_MOVE_SECONDS, |copy| copy.saturating_add(MOVE_SECONDS)),
         };
         self.fit(planned.max(self.longest.get(&is_restart).copied().unwrap_or(0)), step, now)?;
         self.stopping.extend(stopped);
@@ -81,10 +81,10 @@ impl<'a> WindowGate<'a> {
     fn fit(&self, needed: u64, step: &Step, now: i64) -> Result<(), Postponement> {
         let (window, openings) = (self.window, self.window.openings(now));
         let usable =
-            openings.iter().find(|it| it.start.max(now).saturating_add_unsigned(needed) <= it.end);
+            openings.iter().find(|opening| opening.start.max(now).saturating_add_unsigned(needed) <= opening.end);
         let time = |instant: i64| local_time(instant, &window.timezone);
         let needs = format!("The step \"{}\" needs {}", step.title, approximate_duration(needed));
-        let why = match (usable, openings.first().filter(|it| it.start <= now)) {
+        let why = match (usable, openings.first().filter(|opening| opening.start <= now)) {
             (Some(usable), _) if usable.start <= now => return Ok(()),
             (Some(next), Some(open)) => format!(
                 "{needs}, but the maintenance window closes on {}. It opens again on {}.",
@@ -107,7 +107,7 @@ pub fn is_disruptive(step: &Step) -> bool {
     let effects = step.effects();
     [StepEffect::StopsDatabase, StepEffect::InterruptsRequests, StepEffect::MovesData]
         .iter()
-        .any(|it| effects.contains(it))
+        .any(|effect| effects.contains(effect))
 }
 
 /// Returns the time that a move or a drain needs to copy its data at the slowest expected speed, if the size is known.
@@ -117,12 +117,12 @@ fn copy_seconds(plan: &Plan, step: &Step) -> Option<u64> {
         return None;
     };
     let cluster = plan.called(cluster);
-    let moving = plan.impacts.iter().find(|it| it.cluster == cluster)?.moving.as_ref()?;
+    let moving = plan.impacts.iter().find(|impact| impact.cluster == cluster)?.moving.as_ref()?;
     let (_, all) = moving.seconds?;
     let Until::Database { fact: DatabaseCondition::ReplicasOn { group, .. }, .. } = &step.until
     else {
         return Some(all);
     };
-    let bytes = moving.moves.iter().filter(|it| it.region == *group).map(|it| it.bytes).max()?;
+    let bytes = moving.moves.iter().filter(|planned| planned.region == *group).map(|planned| planned.bytes).max()?;
     bytes.checked_div(moving.speed.0)
 }

@@ -213,7 +213,7 @@ impl Action {
             container: pod
                 .as_pod()
                 .main_container()
-                .and_then(|it| it.name())
+                .and_then(|container| container.name())
                 .filter(|_| !pod.as_pod().has_host_processes())
                 .map(str::to_owned),
         });

@@ -110,10 +110,10 @@ impl GroupSelection<'_> {
                 topology.data_groups.get(&id).map(|_| id).into_iter().collect()
             }
             GroupSelector::Restart(address) | GroupSelector::Removal(address) => {
-                all.filter(|(_, it)| it.holders.contains(address)).map(|(id, _)| *id).collect()
+                all.filter(|(_, group)| group.holders.contains(address)).map(|(id, _)| *id).collect()
             }
             GroupSelector::Members(addresses) => all
-                .filter(|(_, it)| !it.holders.is_disjoint(addresses))
+                .filter(|(_, group)| !group.holders.is_disjoint(addresses))
                 .map(|(id, _)| *id)
                 .collect(),
             GroupSelector::All => all.map(|(id, _)| *id).collect(),
@@ -126,7 +126,7 @@ impl GroupSelection<'_> {
         let is_gone = |address: &String| {
             let member = topology.members.get(address);
             self.selector == GroupSelector::Removal(address)
-                && member.is_none_or(|it| it.state == MemberState::Unknown)
+                && member.is_none_or(|member| member.state == MemberState::Unknown)
         };
         if !matches!(self.selector, GroupSelector::Move(_) | GroupSelector::Removal(_)) {
             return BTreeSet::new();

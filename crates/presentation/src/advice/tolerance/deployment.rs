@@ -76,21 +76,21 @@ impl<'a> Deployment<'a> {
         let pods =
             pods.filter(|(key, pod)| key.kind == Kind::Pod && pod.label(LABEL_STACK) == stack);
         let pods: BTreeMap<&str, &LiveObject> = pods.map(|(key, pod)| (&*key.name, pod)).collect();
-        let listed = topology.into_iter().flat_map(|it| it.members.keys().chain(it.voters.keys()));
+        let listed = topology.into_iter().flat_map(|topology| topology.members.keys().chain(topology.voters.keys()));
         let listed = listed.chain(map.into_iter().flat_map(|map| &map.members));
-        let names: BTreeSet<&str> = listed.map(|it| host(it)).chain(pods.keys().copied()).collect();
+        let names: BTreeSet<&str> = listed.map(|address| host(address)).chain(pods.keys().copied()).collect();
         if names.is_empty() {
             return None;
         }
         let damaged = unrepaired(observed, database);
         let member = |name: &&'a str| DeployedMember {
-            may_lack_rows: damaged.iter().any(|it| it == name),
+            may_lack_rows: damaged.iter().any(|pod| pod == name),
             ..deployed_member(observed, topology, name, pods.get(name).copied())
         };
         let members: Vec<DeployedMember<'a>> = names.iter().map(member).collect();
         let indexes: BTreeMap<&str, usize> = names.into_iter().zip(0..).collect();
-        let voters = topology.into_iter().flat_map(|it| it.voters.keys());
-        let unsettled = topology.and_then(|it| it.out_of_sync.iter().chain(&it.leaderless).next());
+        let voters = topology.into_iter().flat_map(|topology| topology.voters.keys());
+        let unsettled = topology.and_then(|topology| topology.out_of_sync.iter().chain(&topology.leaderless).next());
         Some(Self {
             terms: driver(database.engine).info().terms,
             voters: voters.map(|address| indexes[host(address)]).collect(),
@@ -106,7 +106,7 @@ impl<'a> Deployment<'a> {
 
     /// Returns the names of the members that are down.
     pub fn down(&self) -> Vec<&'a str> {
-        self.members.iter().filter(|it| !it.is_up).map(|it| it.name).collect()
+        self.members.iter().filter(|member| !member.is_up).map(|member| member.name).collect()
     }
 }
 
@@ -143,23 +143,23 @@ fn deployed_member<'a>(
     let node = pod.and_then(|pod| pod.as_pod().node_name());
     let live_node = node.and_then(|node| observed.node(node)).flatten();
     let is_node_ready =
-        live_node.and_then(|it| it.condition("Ready")).is_none_or(|it| it["status"] == "True");
-    let listed = topology.and_then(|it| it.on_host(name));
+        live_node.and_then(|node| node.condition("Ready")).is_none_or(|ready| ready["status"] == "True");
+    let listed = topology.and_then(|topology| topology.on_host(name));
     let is_reachable =
-        topology.is_none_or(|it| listed.is_some_and(|(address, _)| !it.is_unreachable(address)));
+        topology.is_none_or(|topology| listed.is_some_and(|(address, _)| !topology.is_unreachable(address)));
     DeployedMember {
         name,
         node,
-        zone: live_node.and_then(|it| it.label(LABEL_ZONE)).filter(|zone| !zone.is_empty()),
+        zone: live_node.and_then(|node| node.label(LABEL_ZONE)).filter(|zone| !zone.is_empty()),
         is_up: pod.is_some_and(LiveObject::is_serving) && is_node_ready && is_reachable,
-        is_read_only: listed.is_some_and(|(_, it)| it.state == MemberState::ReadOnly),
+        is_read_only: listed.is_some_and(|(_, entry)| entry.state == MemberState::ReadOnly),
         serves_clients: pod.is_some_and(|pod| pod.label(LABEL_SERVES) == Some("true")),
         may_lack_rows: false,
     }
 }
 
 fn unknown_zone(observed: &Observed, members: &[DeployedMember<'_>]) -> Option<String> {
-    let node = members.iter().find(|it| it.is_up && it.zone.is_none())?.node.unwrap_or("?");
+    let node = members.iter().find(|member| member.is_up && member.zone.is_none())?.node.unwrap_or("?");
     Some(match observed.of_kind(Kind::Node).next() {
         Some(_) => format!("node {node} has no zone label"),
         None => "tsinfra could not list the Kubernetes nodes".to_owned(),
@@ -203,7 +203,7 @@ fn groups<'a>(
         PlacedGroup {
             id: *id,
             database: map.databases.get(group.database as usize).map_or("", String::as_str),
-            holders: map.layout.holders(index).iter().map(|it| members[*it as usize]).collect(),
+            holders: map.layout.holders(index).iter().map(|holder| members[*holder as usize]).collect(),
             lag: (is_asynchronous && group.kind == RegionKind::Data)
                 .then(|| lags.remove(id).unwrap_or_default()),
         }

@@ -47,10 +47,10 @@ impl<'a> Deployment<'a> {
     ) -> LossImpact<'a> {
         let remains = |member: &usize| self.members[*member].is_up && !lost.contains(member);
         let voters = self.voters.iter().copied().filter(remains).count();
-        let failing = lost.iter().map(|it| &self.members[*it]).filter(|it| it.is_up);
-        let mut endpoints = self.members.iter().enumerate().filter(|(_, it)| it.serves_clients);
+        let failing = lost.iter().map(|index| &self.members[*index]).filter(|member| member.is_up);
+        let mut endpoints = self.members.iter().enumerate().filter(|(_, member)| member.serves_clients);
         let mut impact = LossImpact {
-            members: failing.map(|it| it.name).collect(),
+            members: failing.map(|member| member.name).collect(),
             lost_quorum: (!self.voters.is_empty() && !is_majority(voters, self.voters.len()))
                 .then_some((voters, self.voters.len())),
             stops_clients: !endpoints.any(|(index, _)| remains(&index)),
@@ -63,7 +63,7 @@ impl<'a> Deployment<'a> {
                 impact.without_replica.push(group);
                 continue;
             }
-            let writable = left.iter().filter(|it| !self.members[**it].is_read_only).count();
+            let writable = left.iter().filter(|member| !self.members[**member].is_read_only).count();
             let is_writable = match &group.lag {
                 Some(_) => writable > 0,
                 None => is_majority(writable, group.holders.len()),
@@ -91,11 +91,11 @@ impl<'a> Deployment<'a> {
     pub fn is_colocated(&self, impact: &LossImpact<'_>) -> bool {
         let failing: BTreeSet<&str> = impact.members.iter().copied().collect();
         let several = |members: &[usize]| {
-            members.iter().filter(|it| failing.contains(self.members[**it].name)).count() > 1
+            members.iter().filter(|member| failing.contains(self.members[**member].name)).count() > 1
         };
         let mut groups = impact.unwritable.iter().chain(&impact.without_replica);
         impact.lost_quorum.is_some() && several(&self.voters)
-            || groups.any(|it| several(&it.holders))
+            || groups.any(|group| several(&group.holders))
     }
 
     /// Adds the writes that a group's failing members have not copied to any of the members that are `left`.
@@ -107,7 +107,7 @@ impl<'a> Deployment<'a> {
     ) {
         let mut is_lagging = false;
         let senders =
-            group.holders.iter().filter(|it| self.members[**it].is_up && !left.contains(it));
+            group.holders.iter().filter(|holder| self.members[**holder].is_up && !left.contains(holder));
         for sender in senders {
             let (mut least, mut is_current, mut unknown) = (None::<u64>, false, None);
             for peer in left {

@@ -51,7 +51,7 @@ pub(in crate::advice) fn next(
                 "{problem} The cluster has too few replicas, voters or members that serve clients. To see what would \
                  fail, run:"
             );
-            let without: String = critical.iter().take(1).map(|it| format!(" --without {}", quoted(it))).collect();
+            let without: String = critical.iter().take(1).map(|domain| format!(" --without {}", quoted(domain))).collect();
             advice(why, &format!("status STACK{without}"))
         })
     })

@@ -8,7 +8,7 @@ use tsinfra_model::inventory::history::{History, RunEntry};
 use crate::render::text::{escape_untrusted, seconds, wrap};
 
 fn command(run: &RunEntry) -> String {
-    match run.repair.filter(|it| !run.command.starts_with(it.as_str())) {
+    match run.repair.filter(|repair| !run.command.starts_with(repair.as_str())) {
         Some(repair) => format!("{} ({repair})", run.command),
         None => run.command.clone(),
     }
@@ -39,7 +39,7 @@ pub fn table(history: &History) -> String {
 pub fn heading(run: &RunEntry) -> String {
     let took = run.seconds.map_or_else(
         || ". It is still running, or was killed".to_owned(),
-        |it| format!(" after {}", seconds(it)),
+        |took| format!(" after {}", seconds(took)),
     );
     let lines = [
         format!("Run {}: `{}` by {}", run.id, command(run), run.actor),
@@ -47,7 +47,7 @@ pub fn heading(run: &RunEntry) -> String {
         format!("Result: {}{took}", run.result.title()),
         run.detail.clone(),
     ];
-    lines.iter().filter(|it| !it.is_empty()).map(|line| wrap(line, "", "  ") + "\n").collect()
+    lines.iter().filter(|line| !line.is_empty()).map(|line| wrap(line, "", "  ") + "\n").collect()
 }
 
 pub fn json(run: &RunEntry) -> Value {

@@ -122,10 +122,10 @@ pub fn outage_text(cluster: &str, deployment: &Deployment<'_>, outage: &AssumedO
     let mut text = format!("\n{}\n", wrap(&escape_untrusted(&head), "", "  "));
     text += &detail(&format!("Members that fail: {members}"));
     text += &already_down(deployment);
-    text.extend(impact.stopped(terms).iter().map(|it| detail(&format!("Downtime: {it}"))));
+    text.extend(impact.stopped(terms).iter().map(|stopped| detail(&format!("Downtime: {stopped}"))));
     let lost = impact.lost(terms).into_iter();
     text.extend(
-        lost.map(|it| detail(&format!("Data loss, unless the volumes are recovered: {it}"))),
+        lost.map(|loss| detail(&format!("Data loss, unless the volumes are recovered: {loss}"))),
     );
     let unknown = impact.doubt.iter().chain(&impact.unknown_lag);
     text.extend(unknown.map(|why| detail(&format!("Unknown: {why}"))));
@@ -137,8 +137,8 @@ pub fn outage_json(deployment: &Deployment<'_>, outage: &AssumedOutage) -> Value
     let impact: LossImpact<'_> = outage.impact(deployment);
     let groups = |groups: &[&PlacedGroup<'_>]| -> Vec<Value> {
         let database =
-            |it: &PlacedGroup<'_>| json!((!it.database.is_empty()).then_some(it.database));
-        groups.iter().map(|it| json!({ "id": it.id, "database": database(it) })).collect()
+            |group: &PlacedGroup<'_>| json!((!group.database.is_empty()).then_some(group.database));
+        groups.iter().map(|group| json!({ "id": group.id, "database": database(group) })).collect()
     };
     let is_measured = impact.doubt.is_none() && impact.unknown_lag.is_none();
     json!({

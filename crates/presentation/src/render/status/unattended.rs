@@ -30,22 +30,22 @@ pub fn text(status: &UnattendedStatus, invocation: &Invocation) -> String {
             .iter()
             .map(|(work, name, at)| format!("Next {work} of backup.{name}: {}", format_time(*at))),
     );
-    lines.extend(status.attention().map(|it| invocation.expand_commands(&it.message)));
+    lines.extend(status.attention().map(|cause| invocation.expand_commands(&cause.message)));
     let lines: String = lines.iter().map(|line| wrap(line, "  ", "    ") + "\n").collect();
     format!("\nUnattended runs (every {}):\n{lines}", seconds(status.every_seconds))
 }
 
 pub fn json(status: &UnattendedStatus, invocation: &Invocation) -> Value {
-    let attention = status.attention().map(|it| {
-        json!({ "message": invocation.expand_commands(&it.message), "since": format_time(it.since), "notified": it.is_notified })
+    let attention = status.attention().map(|cause| {
+        json!({ "message": invocation.expand_commands(&cause.message), "since": format_time(cause.since), "notified": cause.is_notified })
     });
     let scheduled = status
         .scheduled
         .iter()
         .map(|(work, name, at)| json!({ "work": work, "backup": name, "at": format_time(*at) }));
     json!({
-        "paused": status.control.pause.as_ref().map(|it| json!({ "by": it.actor, "since": format_time(it.since), "reason": it.reason })),
-        "last_run": status.control.heartbeat.as_ref().map(|it| json!({ "at": format_time(it.at), "summary": invocation.expand_commands(&it.summary) })),
+        "paused": status.control.pause.as_ref().map(|pause| json!({ "by": pause.actor, "since": format_time(pause.since), "reason": pause.reason })),
+        "last_run": status.control.heartbeat.as_ref().map(|heartbeat| json!({ "at": format_time(heartbeat.at), "summary": invocation.expand_commands(&heartbeat.summary) })),
         "next_run": status.next_run.map(format_time),
         "scheduled": Vec::from_iter(scheduled),
         "attention": Vec::from_iter(attention),

@@ -148,7 +148,7 @@ pub fn has_node_local_volumes(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bo
 /// Returns whether a control pool has a running majority, and its other members are down only because of failed nodes.
 /// Waiting would not restore those members, and nothing else needs them.
 pub fn has_quorum_despite_failed_nodes(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
-    let members = input.model.pool(&pool.stateful_set).into_iter().flat_map(|it| &it.members);
+    let members = input.model.pool(&pool.stateful_set).into_iter().flat_map(|pool| &pool.members);
     let (ready, down): (Vec<_>, Vec<_>) = members.partition(|member| member.is_serving());
     pool.role == Role::Control
         && !down.is_empty()

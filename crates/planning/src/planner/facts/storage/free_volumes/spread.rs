@@ -94,11 +94,11 @@ pub fn limit_to_spread_key(
     let node = |name: &str| directories::find_node(input.observed, name);
     // The scheduler counts only the nodes that accept the pod now.
     let zone =
-        |name: &str| domain(node(name).filter(|it| layout.mismatch(it).is_none())?, Spread::Zone);
+        |name: &str| domain(node(name).filter(|live| layout.mismatch(live).is_none())?, Spread::Zone);
     let by_zone = |by_node: &BTreeMap<String, usize>| {
         let zones = layout.open_nodes().iter().filter_map(|node| domain(node, Spread::Zone));
-        let mut sums: BTreeMap<String, usize> = zones.map(|it| (it.to_owned(), 0)).collect();
-        for (zone, count) in by_node.iter().filter_map(|(node, it)| Some((zone(node)?, it))) {
+        let mut sums: BTreeMap<String, usize> = zones.map(|zone| (zone.to_owned(), 0)).collect();
+        for (zone, count) in by_node.iter().filter_map(|(node, count)| Some((zone(node)?, count))) {
             *sums.entry(zone.to_owned()).or_default() += count;
         }
         sums
