@@ -73,9 +73,11 @@ impl ReconcileEvent<'_> {
     /// Returns the refusals, the failed steps or the definitions missing after a restore that the event reports.
     pub fn problems(&self) -> Vec<String> {
         match self {
-            Self::Planned(plan) => {
-                plan.refusals.iter().map(|refusal| format!("{}; {}", refusal.reason, refusal.help)).collect()
-            }
+            Self::Planned(plan) => plan
+                .refusals
+                .iter()
+                .map(|refusal| format!("{}; {}", refusal.reason, refusal.help))
+                .collect(),
             Self::Applied { plan, outcome, .. } => {
                 let missing = outcome.outputs.values().flat_map(drill::not_restored);
                 let missing = missing
@@ -255,8 +257,9 @@ impl Reconciler<'_> {
                     stop,
                     supervisor,
                 };
-                let (last, outcome) =
-                    apply.run(on_step, on_lock, |event| on_event(ReconcileEvent::Replan(event))).await;
+                let (last, outcome) = apply
+                    .run(on_step, on_lock, |event| on_event(ReconcileEvent::Replan(event)))
+                    .await;
                 (Cow::Owned(last), outcome)
             }
             None => {

@@ -108,7 +108,8 @@ impl Reconciler<'_> {
             end => return Ok(end),
         }
         let survey = survey::observe(self.world, stack, |_| ()).await.map_err(PlanError::from)?;
-        let mut ids = cache::read(stack, &survey.observed, backup).into_iter().map(|backup| backup.id);
+        let mut ids =
+            cache::read(stack, &survey.observed, backup).into_iter().map(|backup| backup.id);
         let id = ids.rfind(|id| drill.id.as_ref().is_none_or(|wanted| wanted == id));
         let id = id.ok_or_else(|| DrillError::NoBackup(drill.id.clone()))?;
         let copy = |cluster: &Cluster| {
@@ -268,28 +269,32 @@ fn restored_id(output: &StepOutput) -> Option<String> {
 /// Returns a cluster with the image and the pool sizes that it has now. If it does not exist, the declared values apply.
 fn as_running(declared: &Cluster, StackSurvey { stack, observed, .. }: &StackSurvey) -> Cluster {
     let mut cluster = declared.clone();
-    let Some(original) =
-        stack.clusters.values().find(|cluster| stack.cluster_address(&cluster.name).name() == declared.name)
+    let Some(original) = stack
+        .clusters
+        .values()
+        .find(|cluster| stack.cluster_address(&cluster.name).name() == declared.name)
     else {
         return cluster;
     };
-    let state = observed.inventory.as_ref().and_then(|inventory| inventory.clusters.get(&original.name));
-    if let Some(state) = state.filter(|state| !state.version.is_empty() && state.version != declared.version)
+    let state =
+        observed.inventory.as_ref().and_then(|inventory| inventory.clusters.get(&original.name));
+    if let Some(state) =
+        state.filter(|state| !state.version.is_empty() && state.version != declared.version)
     {
         driver(cluster.engine).normalize_version(&state.version).clone_into(&mut cluster.version);
         // A tag of the stack's own would select the new version.
         let image = observed
             .sets_of(&original.name)
             .find_map(|(_, set)| set.as_set().template().main_container()?.image());
-        cluster.image.tag = cluster
-            .image
-            .tag
-            .and(image.and_then(|image| Some(image.rsplit('/').next()?.split_once(':')?.1.to_owned())));
+        cluster.image.tag = cluster.image.tag.and(
+            image.and_then(|image| Some(image.rsplit('/').next()?.split_once(':')?.1.to_owned())),
+        );
     }
     for name in original.pools.keys() {
         let live = observed.objects.get(&stack.stateful_set(&original.name, name));
-        let replicas =
-            live.and_then(|live| u32::try_from(live.as_set().replicas()?).ok()).filter(|replicas| *replicas > 0);
+        let replicas = live
+            .and_then(|live| u32::try_from(live.as_set().replicas()?).ok())
+            .filter(|replicas| *replicas > 0);
         if let Some((pool, replicas)) =
             cluster.pools.get_mut(stack.pool_address(&original.name, name).name()).zip(replicas)
         {

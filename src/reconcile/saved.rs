@@ -26,16 +26,19 @@ pub(super) async fn check_health_unchanged(
     let observed = world
         .observe(&ReadScope { databases: plan.databases.clone(), ..ReadScope::default() })
         .await?;
-    let outage = plan.databases.iter().find_map(|database| match observed.databases.get(&database.cluster) {
-        Some(DatabaseView::Available(topology)) => {
-            let mut members = topology.members.keys();
-            members.find_map(|address| topology.running(address).err())
-        }
-        Some(DatabaseView::Unreachable { why }) => {
-            Some(format!("cluster `{}` does not respond: {why}", plan.called(&database.cluster)))
-        }
-        Some(DatabaseView::Absent) | None => {
-            Some(format!("cluster `{}` has no ready members", plan.called(&database.cluster)))
+    let outage = plan.databases.iter().find_map(|database| {
+        match observed.databases.get(&database.cluster) {
+            Some(DatabaseView::Available(topology)) => {
+                let mut members = topology.members.keys();
+                members.find_map(|address| topology.running(address).err())
+            }
+            Some(DatabaseView::Unreachable { why }) => Some(format!(
+                "cluster `{}` does not respond: {why}",
+                plan.called(&database.cluster)
+            )),
+            Some(DatabaseView::Absent) | None => {
+                Some(format!("cluster `{}` has no ready members", plan.called(&database.cluster)))
+            }
         }
     });
     Err(SavedApplyError::Stale(match (plan.missing.is_empty(), outage) {

@@ -170,7 +170,8 @@ impl UnattendedRun<'_> {
             (sentences, _) => sentences.join(" "),
         };
         let beat = |control: &mut Control| {
-            let mut checked_after = control.heartbeat.as_ref().map_or(0, |heartbeat| heartbeat.checked_after);
+            let mut checked_after =
+                control.heartbeat.as_ref().map_or(0, |heartbeat| heartbeat.checked_after);
             if let Ok(situation) = checked {
                 situation.remember(control);
                 checked_after = situation.history.last_id();
@@ -189,8 +190,11 @@ impl UnattendedRun<'_> {
 
     /// Emits one Event and sends one message for each confirmed cause. A message that fails is sent again by the next run.
     async fn announce(&self, mut control: Control, now: i64) -> Result<Control, String> {
-        let causes =
-            control.attention.clone().into_iter().filter(|(_, cause)| cause.is_active && cause.is_confirmed);
+        let causes = control
+            .attention
+            .clone()
+            .into_iter()
+            .filter(|(_, cause)| cause.is_active && cause.is_confirmed);
         for (key, cause) in causes {
             if !cause.has_event {
                 self.records().emit(true, "NeedsAttention", &cause.message).await;
@@ -202,10 +206,9 @@ impl UnattendedRun<'_> {
             };
             let mark = |control: &mut Control| {
                 let is_notified = cause.is_notified || sent == Some(Ok(()));
-                control
-                    .attention
-                    .entry(key.clone())
-                    .and_modify(|stored| (stored.has_event, stored.is_notified) = (true, is_notified));
+                control.attention.entry(key.clone()).and_modify(|stored| {
+                    (stored.has_event, stored.is_notified) = (true, is_notified)
+                });
                 if let Some(Err(why)) = &sent {
                     Cause::passing("webhook", format!("The webhook failed: {why}."))
                         .store(control, now, false);

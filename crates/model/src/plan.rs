@@ -276,7 +276,8 @@ impl Plan {
     /// Stores the command line in the plan, and inserts its stack file and options into the commands that the plan suggests.
     #[must_use]
     pub fn with_invocation(mut self, invocation: Invocation) -> Self {
-        let refusals = self.refusals.iter_mut().flat_map(|refusal| [&mut refusal.reason, &mut refusal.help]);
+        let refusals =
+            self.refusals.iter_mut().flat_map(|refusal| [&mut refusal.reason, &mut refusal.help]);
         for text in self.notes.iter_mut().chain(refusals).chain(&mut self.conclusions) {
             *text = invocation.expand_commands(text);
         }
@@ -446,9 +447,9 @@ impl Plan {
             Until::Joined { cluster, addresses, .. } => {
                 let Some(before) = self.basis.databases.get(cluster) else { return false };
                 addresses.iter().any(|address| !before.members.contains_key(address))
-                    && self
-                        .database(cluster)
-                        .is_some_and(|database| driver(database.engine).info().rebalances_automatically)
+                    && self.database(cluster).is_some_and(|database| {
+                        driver(database.engine).info().rebalances_automatically
+                    })
             }
             _ => false,
         }

@@ -3,5 +3,6 @@
 //! The Rust items of this crate are internal. Any release may change or remove them.
 
 pub mod desired;
+pub mod model;
 pub mod planner;
 pub mod survey;

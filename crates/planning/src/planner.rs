@@ -3,7 +3,7 @@
 pub mod timeouts;
 pub mod refusal;
 pub mod findings;
-pub mod model;
+pub use crate::model;
 pub mod input;
 pub mod draft_steps;
 pub mod draft;

@@ -27,10 +27,10 @@ use crate::desired::naming::{Renames, renames};
 use crate::desired::{
     Desired, members, scope, {self},
 };
+use crate::model::Model;
 use crate::planner::facts::databases::regions;
 use crate::planner::facts::objects::{field_managers, parts};
 use crate::planner::input::{PlanInput, Previewed};
-use crate::planner::model::Model;
 use crate::planner::rules::membership::capacity;
 use crate::planner::{
     state, {self},
@@ -80,6 +80,12 @@ pub struct StackSurvey {
     pub naming: Renames,
     pub desired: Desired,
     pub observed: Observed,
+}
+
+impl StackSurvey {
+    pub fn model(&self) -> Model<'_> {
+        Model::new(&self.stack, &self.desired, &self.observed)
+    }
 }
 
 /// Reads a stack's live objects and databases, plus whatever `extend_scope` adds. If the first read reveals renames or custom
@@ -189,7 +195,8 @@ pub fn replica_map_queries(
 ) -> Vec<(DatabaseScope, Topology)> {
     let StackSurvey { stack, desired, observed, .. } = survey;
     let needed = regions::clusters_needing_replica_map(stack, operation, desired, observed);
-    let databases = members::databases(stack).into_iter().filter(|scope| needed.contains(&scope.cluster));
+    let databases =
+        members::databases(stack).into_iter().filter(|scope| needed.contains(&scope.cluster));
     // A plan has no use for the locations of replicas that only the database can move.
     let databases = databases.filter(|scope| driver(scope.engine).info().can_move_groups);
     let reachable = databases.filter_map(|scope| match observed.databases.get(&scope.cluster) {
@@ -329,7 +336,8 @@ async fn observe_and_dry_run_once(
     );
     let dry_runs = drafts.into_iter().map(|draft| {
         let consented = consents.contains(&draft.object.to_string());
-        let restorers = survey.observed.objects.get(&draft.object).and_then(|live| live.restorers());
+        let restorers =
+            survey.observed.objects.get(&draft.object).and_then(|live| live.restorers());
         async move {
             let previewed =
                 dry_run(world, &draft, consented, restorers.unwrap_or_default()).await?;

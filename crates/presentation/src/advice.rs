@@ -8,6 +8,7 @@ pub mod replication;
 pub mod tolerance;
 pub mod unattended;
 
+use health::unix_seconds;
 use problems::HealthProblem;
 use tsinfra_execution::apply::pods;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
@@ -101,12 +102,14 @@ fn next_for_problem(
     }
     let problem = problems::first(survey, now);
     // An expired certificate explains an outage, and an expiring one matters more than a member that is starting.
-    let is_minor =
-        problem.as_ref().is_none_or(|problem| problem.is_transient) || !survey.observed.expired.is_empty();
+    let is_minor = problem.as_ref().is_none_or(|problem| problem.is_transient)
+        || !survey.observed.expired.is_empty();
     if let Some(advice) = certificates::next(survey, invocation, now).filter(|_| is_minor) {
         return Some(advice);
     }
-    if let Some(plan) = plan.filter(|_| problem.as_ref().is_none_or(|problem| problem.is_explained_by_plan)) {
+    if let Some(plan) =
+        plan.filter(|_| problem.as_ref().is_none_or(|problem| problem.is_explained_by_plan))
+    {
         let mut deleted = plan.drift.iter().filter(|drift| drift.kind == DriftKind::Deleted);
         if let Some(deleted) = deleted.find(|drift| plan.changes.contains_key(&drift.object)) {
             let why = format!("{} was deleted outside tsinfra.", deleted.object);
@@ -136,7 +139,8 @@ fn next_for_problem(
     if let Some(template) = command.filter(|_| !is_transient) {
         return advice(format!("{why}.{IF_NO_RECOVERY}"), &template);
     }
-    if let Some(MemberFix::ResolveNote(note)) = remedy.map(|(_, remedy)| &remedy.fix).filter(|_| is_missing)
+    if let Some(MemberFix::ResolveNote(note)) =
+        remedy.map(|(_, remedy)| &remedy.fix).filter(|_| is_missing)
     {
         return advice(format!("{why}. {}", invocation.expand_commands(note)), "plan STACK");
     }
@@ -149,8 +153,7 @@ fn next_for_problem(
     if is_transient {
         return None;
     }
-    let is_write = |action: &Action| !matches!(action, Action::Await | Action::Identify { .. });
-    if plan.steps.values().any(|step| is_write(&step.action)) {
+    if plan.steps.values().any(|step| !step.is_passive()) {
         return advice(format!("{why}."), command_for_plan(plan));
     }
     Some(Advice {
@@ -165,9 +168,15 @@ fn outage_during(
     survey: &StackSurvey,
     invocation: &Invocation,
 ) -> Option<Advice> {
-    let clusters = survey.desired.clusters.iter().filter(|_| lock.purpose == "apply");
-    let mut known = clusters.filter(|(name, _)| survey.observed.stored_cluster_id(name).is_some());
-    let why = known.find_map(|(name, cluster)| health::outage(survey, name, cluster))?;
+    if lock.purpose != "apply" {
+        return None;
+    }
+    let model = survey.model();
+    let mut known = model
+        .clusters
+        .iter()
+        .filter(|cluster| survey.observed.stored_cluster_id(cluster.name).is_some());
+    let why = known.find_map(|cluster| health::outage(survey, cluster))?;
     let why = format!(
         "{why}. An apply by {} is in progress. Check the output of that apply, then check the status again.",
         lock.holder
@@ -191,8 +200,8 @@ const MAX_CLOCK_SKEW_SECONDS: i64 = 300;
 
 /// True if the lock's holder has renewed the lock recently. Clocks differ between hosts, so an unclear case counts as alive.
 fn is_holder_alive(lock: &StackLock, now: &str) -> bool {
-    let at = |time: &str| time.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_second);
-    let age = at(now).zip(at(&lock.renewed)).map(|(now, renewed)| now.saturating_sub(renewed));
+    let times = unix_seconds(now).zip(unix_seconds(&lock.renewed));
+    let age = times.map(|(now, renewed)| now.saturating_sub(renewed));
     let lease_seconds =
         i64::try_from((LEASE_DURATION + REQUEST_TIMEOUT).as_secs()).unwrap_or(i64::MAX);
     age.is_none_or(|age| age < lease_seconds.saturating_add(MAX_CLOCK_SKEW_SECONDS))

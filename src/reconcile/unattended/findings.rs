@@ -12,12 +12,11 @@ use crate::backup::format_time;
 use crate::inventory::control::{Attention, Control};
 use crate::inventory::history::RunResult;
 use crate::k8s::fields::hex;
-use crate::k8s::object::{Kind, ObjectKey};
+use crate::model::cluster::ClusterModel;
 use crate::plan::Plan;
 use crate::plan::invocation::Invocation;
 use crate::plan::step::StepId;
 use crate::stack::Repair;
-use crate::survey::StackSurvey;
 use crate::wording::{count, escape_untrusted, truncate};
 
 /// How long a cause or a repair must be absent before it counts as resolved, in seconds. Until then, a cause that returns is not
@@ -89,7 +88,8 @@ impl Causes {
             known.is_active &= self.0.contains_key(key);
         }
         for cause in self.0.values() {
-            let is_repeated = control.attention.get(&cause.key).is_some_and(|known| known.is_active);
+            let is_repeated =
+                control.attention.get(&cause.key).is_some_and(|known| known.is_active);
             cause.store(control, now, cause.is_lasting || is_repeated);
         }
         if skip.is_none() {
@@ -124,11 +124,15 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
     let advice = advice::next(survey, Some(plan), &Invocation::default(), &format_time(*now));
     let is_covered =
         |command: &str| ["tsinfra apply STACK", "tsinfra plan STACK"].contains(&command);
-    let is_healthy =
-        survey.desired.clusters.values().all(|cluster| members::is_in_sync(survey, cluster).is_some());
+    let model = survey.model();
+    let is_healthy = model
+        .clusters
+        .iter()
+        .all(|cluster| members::is_in_sync(&survey.observed, cluster).is_some());
     // The plan's steps are already reported, or are waiting for the window.
     let has_steps = plan.steps.values().any(|step| !step.is_passive());
-    if let Some(advice) = advice.filter(|advice| !(is_healthy && has_steps && is_covered(&advice.command)))
+    if let Some(advice) =
+        advice.filter(|advice| !(is_healthy && has_steps && is_covered(&advice.command)))
     {
         // A duration in the text changes with every run.
         let text = advice
@@ -140,7 +144,11 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
         causes.push(Cause::passing(&key, format!("{}{run} `{}`.", advice.why, advice.command)));
     }
     let known: String = causes.iter().map(|cause| cause.message.as_str()).collect();
-    causes.extend(outages(situation, &known));
+    let running = model
+        .clusters
+        .iter()
+        .filter(|cluster| survey.observed.shutdown(&survey.stack.name, cluster.name).is_none());
+    causes.extend(running.filter_map(|cluster| outage(cluster, &known)));
     causes.extend(failed_schedules(situation));
     causes.extend(full_volumes(situation));
     causes
@@ -148,32 +156,29 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
 
 /// Reports the members that are down, unless `known` names the only one. The advice of `status` covers only the first problem of a
 /// stack, so it would hide a second failure.
-fn outages<'a>(situation: &'a Situation, known: &'a str) -> impl Iterator<Item = Cause> + 'a {
-    let StackSurvey { stack, desired, observed, .. } = &situation.survey;
-    let running =
-        desired.clusters.iter().filter(|(name, _)| observed.shutdown(&stack.name, name).is_none());
-    running.filter_map(move |(name, cluster)| {
-        // A member that the stack only declares is not down.
-        let mut down = members::down_names(observed, cluster);
-        down.retain(|pod| {
-            observed.objects.contains_key(&ObjectKey::namespaced(Kind::Pod, &stack.namespace, pod))
-        });
-        let key = format!("down {}", digest(down.iter().map(String::as_str)));
-        let message = format!(
-            "cluster.{name} has {} down: {}. Run `tsinfra status STACK`.",
-            count(down.len(), "member"),
-            down.join(", ")
-        );
-        (down.len() > 1 || down.first().is_some_and(|pod| !known.contains(pod)))
-            .then(|| Cause::passing(&key, message))
-    })
+fn outage(cluster: &ClusterModel<'_>, known: &str) -> Option<Cause> {
+    // A member that the stack only declares is not down.
+    let existing = members::down(cluster).into_iter().filter(|member| member.pod.is_some());
+    let down: Vec<&str> = existing.map(|member| member.key.name.as_str()).collect();
+    let key = format!("down {}", digest(down.iter().copied()));
+    let message = format!(
+        "cluster.{} has {} down: {}. Run `tsinfra status STACK`.",
+        cluster.name,
+        count(down.len(), "member"),
+        down.join(", ")
+    );
+    (down.len() > 1 || down.first().is_some_and(|pod| !known.contains(pod)))
+        .then(|| Cause::passing(&key, message))
 }
 
 /// Reports a refused plan, or the steps that no allowed kind of work covers.
 fn waiting(situation: &Situation) -> Option<Cause> {
     let plan = &situation.plan;
     if let Some(refusal) = plan.refusals.first() {
-        let key = format!("refused {}", digest(plan.refusals.iter().map(|refusal| refusal.address.as_str())));
+        let key = format!(
+            "refused {}",
+            digest(plan.refusals.iter().map(|refusal| refusal.address.as_str()))
+        );
         let message = format!(
             "The plan is refused for {}: {}. Run `tsinfra plan STACK`.",
             refusal.address, refusal.reason
@@ -224,7 +229,7 @@ fn failed_schedules(
 
 /// Reports the volumes that have reached `max_size` and are filling up, and those that cannot be measured.
 fn full_volumes(situation: &Situation) -> impl Iterator<Item = Cause> {
-    members::expandable_claims(&situation.survey).filter_map(|claim| {
+    members::expandable_claims(&situation.survey).into_iter().filter_map(|claim| {
         let message = match situation.survey.observed.usage.get(claim.key)? {
             Err(why) => format!("The usage of {} is unknown: {why}.", claim.key),
             Ok(usage) if usage.percent() >= FULL_PERCENT && larger_size(situation, &claim).is_none() => format!(

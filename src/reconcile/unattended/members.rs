@@ -6,13 +6,15 @@ use crate::desired::{DesiredCluster, storage};
 use crate::inventory::control::Control;
 use crate::inventory::history::{CommandKind, History};
 use crate::k8s::object::{Kind, ObjectKey};
-use crate::observed::{LiveObject, Member, Observed};
+use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
+use crate::observed::{LiveObject, Observed};
 use crate::planner::facts::databases::replication::{lag, unrepaired};
 use crate::stack::quantity::Quantity;
 use crate::survey::StackSurvey;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ailment {
+pub(super) enum MemberFault {
     /// The member's process is running on a healthy node, but has stopped responding.
     Stuck,
     /// The Node of the member's volume was deleted.
@@ -20,62 +22,39 @@ pub(super) enum Ailment {
 }
 
 /// The only member of its cluster that is down.
-pub(super) struct AilingMember<'a> {
-    pub(super) ailment: Ailment,
+pub(super) struct FailedMember<'a> {
+    pub(super) fault: MemberFault,
     pub(super) cluster: &'a DesiredCluster,
     pub(super) name: String,
     /// Identifies this occurrence. A restarted or replaced member has a different key.
     pub(super) key: String,
 }
 
-fn members<'a>(
-    observed: &'a Observed,
-    cluster: &'a DesiredCluster,
-) -> impl Iterator<Item = Member<'a>> {
-    cluster.pools.iter().flat_map(move |pool| {
-        (0..pool.replicas()).map(move |ordinal| {
-            observed.member(&cluster.database.cluster, &pool.stateful_set, ordinal)
-        })
-    })
-}
-
-/// Returns the members that are down, or `None` if the database does not respond.
-fn down_members<'a>(
-    observed: &'a Observed,
-    cluster: &'a DesiredCluster,
-) -> Option<Vec<Member<'a>>> {
-    let topology = observed.topology(&cluster.database.cluster)?;
-    let is_up = |member: &Member<'_>| {
-        member.is_serving()
-            && member
-                .listed
-                .is_some_and(|(address, _)| topology.running(address).is_ok() && !topology.is_unreachable(address))
+/// Returns the members that are down. If the database does not respond, only their pods count.
+pub(super) fn down<'m, 'a>(cluster: &'m ClusterModel<'a>) -> Vec<&'m MemberModel<'a>> {
+    let is_up = |member: &MemberModel<'_>| {
+        if member.has_topology { member.is_healthy() } else { member.is_serving() }
     };
-    Some(members(observed, cluster).filter(|member| !is_up(member)).collect())
+    cluster.members().filter(|member| !is_up(member)).collect()
 }
 
-/// Returns the members that a restart or a replacement would fix. The database must respond, and all other members must be
-/// healthy: several failures at once have a common cause, which no such repair removes.
-pub(super) fn ailing(
-    StackSurvey { desired, observed, .. }: &StackSurvey,
-) -> impl Iterator<Item = AilingMember<'_>> {
-    desired.clusters.values().filter_map(|cluster| {
-        let [member] = <[Member<'_>; 1]>::try_from(down_members(observed, cluster)?).ok()?;
-        let lost = member.claims.iter().find(|(claim, _)| is_node_deleted(observed, claim));
-        let (ailment, uid) = match lost {
-            Some((_, claim)) => (Ailment::Lost, claim.uid()),
-            None => (
-                Ailment::Stuck,
-                member.pod.filter(|pod| is_stuck(observed, cluster, &member, pod))?.uid(),
-            ),
+/// Returns the members that a restart or a replacement would fix. The database must respond, and
+/// all other members must be healthy: several failures at once have a common cause, which no such
+/// repair removes.
+pub(super) fn failed(survey: &StackSurvey) -> Vec<FailedMember<'_>> {
+    let model = survey.model();
+    let responding = model.clusters.iter().filter(|cluster| cluster.topology.is_some());
+    let failed = responding.filter_map(|cluster| {
+        let [member] = down(cluster)[..] else { return None };
+        let lost = member.claims.iter().find(|(claim, _)| is_node_deleted(&survey.observed, claim));
+        let (fault, uid) = match lost {
+            Some((_, claim)) => (MemberFault::Lost, claim.uid()),
+            None => (MemberFault::Stuck, member.pod.filter(|pod| is_stuck(member, pod))?.uid()),
         };
-        Some(AilingMember {
-            ailment,
-            cluster,
-            key: format!("{}/{uid}", member.key.name),
-            name: member.key.name,
-        })
-    })
+        let name = member.key.name.clone();
+        Some(FailedMember { fault, cluster: cluster.desired, key: format!("{name}/{uid}"), name })
+    });
+    failed.collect()
 }
 
 fn is_node_deleted(observed: &Observed, claim: &ObjectKey) -> bool {
@@ -85,30 +64,18 @@ fn is_node_deleted(observed: &Observed, claim: &ObjectKey) -> bool {
 }
 
 /// A member that is starting may be replaying its log, and the kubelet already restarts one that crashes. Neither is stuck.
-fn is_stuck(
-    observed: &Observed,
-    cluster: &DesiredCluster,
-    member: &Member<'_>,
-    pod: &LiveObject,
-) -> bool {
-    let node = pod.as_pod().node_name().and_then(|name| observed.node(name).flatten());
-    let topology = observed.topology(&cluster.database.cluster);
-    node.is_some_and(LiveObject::is_ready)
+fn is_stuck(member: &MemberModel<'_>, pod: &LiveObject) -> bool {
+    member.live_node().is_some_and(LiveObject::is_ready)
         && !pod.is_terminating()
         && !pod.is_crash_looping()
         && (pod.is_ready() || pod.has_lost_readiness())
-        && topology
-            .zip(member.listed)
-            .is_some_and(|(topology, (address, _))| topology.is_unreachable(address))
+        && member.is_unreachable()
 }
 
 /// Returns whether all replicas of a cluster are known to be in sync, or `None` if a member is down.
-pub(super) fn is_in_sync(
-    StackSurvey { observed, .. }: &StackSurvey,
-    cluster: &DesiredCluster,
-) -> Option<bool> {
-    let topology = observed.topology(&cluster.database.cluster)?;
-    down_members(observed, cluster)?.is_empty().then(|| {
+pub(super) fn is_in_sync(observed: &Observed, cluster: &ClusterModel<'_>) -> Option<bool> {
+    let topology = cluster.topology?;
+    down(cluster).is_empty().then(|| {
         let lag = lag(observed, &cluster.database).unwrap_or_default();
         topology.busy_reason().is_none()
             && topology.out_of_sync.is_empty()
@@ -117,13 +84,6 @@ pub(super) fn is_in_sync(
             && lag.unmetered.is_empty()
             && unrepaired(observed, &cluster.database).is_empty()
     })
-}
-
-/// Returns the names of a cluster's members that are down. If the database does not respond, only their pods count.
-pub(super) fn down_names(observed: &Observed, cluster: &DesiredCluster) -> Vec<String> {
-    let down = down_members(observed, cluster)
-        .unwrap_or_else(|| members(observed, cluster).filter(|member| !member.is_serving()).collect());
-    down.into_iter().map(|member| member.key.name).collect()
 }
 
 /// Returns the clusters that a person may have stopped. The mark of a stop is deleted with the StatefulSets, so earlier checks and
@@ -151,27 +111,18 @@ pub(super) struct ExpandableClaim<'a> {
     pub(super) max_size: Quantity,
 }
 
-pub(super) fn expandable_claims(
-    StackSurvey { stack, observed, .. }: &StackSurvey,
-) -> impl Iterator<Item = ExpandableClaim<'_>> {
-    let pools = stack
-        .clusters
-        .values()
-        .flat_map(|cluster| cluster.pools.values().map(move |pool| (cluster, pool)));
-    pools.flat_map(move |(cluster, pool)| {
-        let set = stack.stateful_set(&cluster.name, &pool.name);
-        let volumes = pool.storage().filter_map(|(content, storage)| Some((content, storage.max_size?)));
-        let claims =
-            volumes.flat_map(|volume| (0..pool.nodes).map(move |ordinal| (volume, ordinal)));
-        claims.filter_map(move |((content, max_size), ordinal)| {
-            let (key, live) =
-                observed.objects.get_key_value(&stack.names.claim(&set, content, ordinal))?;
-            Some(ExpandableClaim {
-                key,
-                live,
-                pod: observed.objects.get(&crate::names::pod(&set, ordinal))?,
-                max_size,
-            })
-        })
-    })
+pub(super) fn expandable_claims(survey: &StackSurvey) -> Vec<ExpandableClaim<'_>> {
+    let mut claims = Vec::new();
+    for pool in survey.model().clusters.iter().flat_map(ClusterModel::pools_by_name) {
+        for (content, storage) in pool.declared.storage() {
+            let Some(max_size) = storage.max_size else { continue };
+            // A deferred scale-in keeps more members than the stack declares.
+            let members = pool.members.iter().take(pool.declared.nodes as usize);
+            claims.extend(members.filter_map(|member| {
+                let (key, live) = member.claim(content)?;
+                Some(ExpandableClaim { key, live, pod: member.pod?, max_size })
+            }));
+        }
+    }
+    claims
 }

@@ -66,8 +66,9 @@ impl UnattendedRun<'_> {
             }
             if name.is_empty() {
                 key = steps_key(repair.as_str(), &plan, plan.steps.keys());
-                first_step
-                    .extend(plan.steps.values().find(|step| !step.is_passive()).map(|step| &*step.title));
+                first_step.extend(
+                    plan.steps.values().find(|step| !step.is_passive()).map(|step| &*step.title),
+                );
             }
         }
         let (control, _) = Situation::check_turn(self.records(), installation).await?;
@@ -98,7 +99,11 @@ impl UnattendedRun<'_> {
                 let drill = DrillRequest { backup, id: None, with_plan: false };
                 reconciler.drill(&request, &drill, &|_| ()).await.map_err(|error| error.to_string())
             }
-            None => reconciler.run(&request).await.map(|(_, end)| end).map_err(|error| error.to_string()),
+            None => reconciler
+                .run(&request)
+                .await
+                .map(|(_, end)| end)
+                .map_err(|error| error.to_string()),
         };
         let title = Control::schedule_key(repair, name).trim_end().to_owned();
         let cause =

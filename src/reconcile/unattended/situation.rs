@@ -83,7 +83,8 @@ impl Situation {
         };
         let mut survey = survey::observe(world, &installation.stack, extend).await?;
         survey::metrics::read(world, &survey.desired, &mut survey.observed).await?;
-        let claims = members::expandable_claims(&survey).filter(|claim| claim.pod.is_serving());
+        let claims =
+            members::expandable_claims(&survey).into_iter().filter(|claim| claim.pod.is_serving());
         let mounts = claims
             .filter_map(|claim| Some((claim.key.clone(), VolumeMount::find(claim.pod, claim.key)?)))
             .collect();
@@ -108,8 +109,9 @@ impl Situation {
         let has_same_stack = |plan: &Plan| {
             let fields = plan.changes.get(&cron_job).into_iter().flat_map(|change| &change.fields);
             let mut digests = fields.filter(|field| field.path.contains(ANNOTATION_STACK_DIGEST));
-            digests
-                .all(|field| field.after.as_ref().is_some_and(|digest| *digest == *installation.digest))
+            digests.all(|field| {
+                field.after.as_ref().is_some_and(|digest| *digest == *installation.digest)
+            })
         };
         let unfinished = journal::unfinished(&history, &control.settled).into_iter();
         let unfinished = unfinished.filter_map(|(repair, run)| {
@@ -174,8 +176,10 @@ impl Situation {
 
     /// Returns the window for a kind of work. An apply that had its own window is finished in that window.
     pub(super) fn window(&self, repair: Repair) -> Option<MaintenanceWindow> {
-        let approvals =
-            self.unfinished.iter().filter(|run| run.1 == repair && repair == Repair::FinishApproved);
+        let approvals = self
+            .unfinished
+            .iter()
+            .filter(|run| run.1 == repair && repair == Repair::FinishApproved);
         let mut runs =
             approvals.filter_map(|(id, ..)| self.history.runs.iter().find(|run| run.id == *id));
         runs.find_map(|run| run.window.clone()).or_else(|| self.settings.window.clone())
@@ -183,21 +187,24 @@ impl Situation {
 
     /// Stores what later runs need to know about this observation.
     pub(super) fn remember(&self, control: &mut Control) {
-        let ailing: BTreeSet<String> = members::ailing(&self.survey).map(|member| member.key).collect();
-        control.first_seen.retain(|key, _| ailing.contains(key));
-        for key in ailing {
+        let failed: BTreeSet<String> =
+            members::failed(&self.survey).into_iter().map(|member| member.key).collect();
+        control.first_seen.retain(|key, _| failed.contains(key));
+        for key in failed {
             control.first_seen.entry(key).or_insert(self.now);
         }
         control.stopped = members::possibly_stopped(&self.survey, &self.control, &self.history);
         let mut is_healthy = true;
-        for (name, cluster) in &self.survey.desired.clusters {
-            match members::is_in_sync(&self.survey, cluster) {
-                Some(true) => drop(control.in_sync.insert(name.clone())),
-                Some(false) => drop(control.in_sync.remove(name)),
-                None => {
-                    is_healthy &=
-                        self.survey.observed.shutdown(&self.survey.stack.name, name).is_some()
+        let StackSurvey { stack, observed, .. } = &self.survey;
+        for cluster in &self.survey.model().clusters {
+            match members::is_in_sync(observed, cluster) {
+                Some(true) => {
+                    control.in_sync.insert(cluster.name.to_owned());
                 }
+                Some(false) => {
+                    control.in_sync.remove(cluster.name);
+                }
+                None => is_healthy &= observed.shutdown(&stack.name, cluster.name).is_some(),
             }
         }
         // While a member is down, the plan may lack steps that can be planned only later.

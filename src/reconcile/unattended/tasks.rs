@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::members::{
-    Ailment, ExpandableClaim, {self},
+    ExpandableClaim, MemberFault, {self},
 };
 use super::situation::Situation;
 use crate::backup::cache;
@@ -58,9 +58,10 @@ pub(super) fn due(repair: Repair, situation: &Situation) -> Vec<Task> {
             .get(key)
             .is_some_and(|since| since.saturating_add_unsigned(seconds) <= situation.now)
     };
-    let ailing = |ailment: Ailment, seconds: u64| {
-        members::ailing(&situation.survey)
-            .filter(move |member| member.ailment == ailment && has_lasted(&member.key, seconds))
+    let failed = |fault: MemberFault, seconds: u64| {
+        members::failed(&situation.survey)
+            .into_iter()
+            .filter(move |member| member.fault == fault && has_lasted(&member.key, seconds))
     };
     let backups = situation.survey.stack.backups.values();
     match repair {
@@ -69,19 +70,20 @@ pub(super) fn due(repair: Repair, situation: &Situation) -> Vec<Task> {
         | Repair::FinishApproved
         | Repair::RenewCertificates
         | Repair::SeparateReplicas => {}
-        Repair::RestartStuck => {
-            work.extend(ailing(Ailment::Stuck, STUCK_SECONDS).map(|member| Work::Restart(member.name)))
-        }
+        Repair::RestartStuck => work.extend(
+            failed(MemberFault::Stuck, STUCK_SECONDS).map(|member| Work::Restart(member.name)),
+        ),
         // An unfinished replacement is already in `work`.
         Repair::ReplaceMember if !work.is_empty() => {}
         Repair::ReplaceMember => {
-            let lost = ailing(Ailment::Lost, situation.settings.replace_after_seconds).next();
+            let lost = failed(MemberFault::Lost, situation.settings.replace_after_seconds).next();
             work.extend(lost.map(|member| replacement(situation, &member)));
         }
         Repair::ExpandVolumes => {
-            let claims = members::expandable_claims(&situation.survey);
-            let sizes = claims
-                .filter_map(|claim| Some((claim.key.clone(), larger_size(situation, &claim)?.to_string())));
+            let claims = members::expandable_claims(&situation.survey).into_iter();
+            let sizes = claims.filter_map(|claim| {
+                Some((claim.key.clone(), larger_size(situation, &claim)?.to_string()))
+            });
             work.extend(sizes.map(|size| Work::Expand([size].into())));
         }
         Repair::Backup | Repair::Drill => work.extend(
@@ -124,15 +126,15 @@ fn selection(repair: Repair, situation: &Situation) -> Option<Selection> {
     }
 }
 
-fn replacement(situation: &Situation, member: &members::AilingMember<'_>) -> Work {
+fn replacement(situation: &Situation, member: &members::FailedMember<'_>) -> Work {
     let (name, database) = (&member.name, &member.cluster.database);
     let last = situation.control.last_done.get(REPLACEMENT);
     let is_damaged = unrepaired(&situation.survey.observed, database).iter().any(|pod| pod != name);
     let why = if is_damaged || !situation.control.in_sync.contains(&database.cluster) {
         "the other replicas were not known to be in sync before the failure"
-    } else if last
-        .is_some_and(|last| last.saturating_add_unsigned(REPLACEMENT_INTERVAL_SECONDS) > situation.now)
-    {
+    } else if last.is_some_and(|last| {
+        last.saturating_add_unsigned(REPLACEMENT_INTERVAL_SECONDS) > situation.now
+    }) {
         "another member was replaced in the last 24 hours"
     } else {
         return Work::Replace(name.clone());
@@ -177,6 +179,7 @@ fn is_scheduled(repair: Repair, backup: &BackupSpec, situation: &Situation) -> b
     };
     let last =
         control.last_done.get(&Control::schedule_key(repair, &backup.name)).unwrap_or(installed);
-    let next = schedule.as_ref().and_then(|schedule| schedule.next_after(*last, &settings.timezone));
+    let next =
+        schedule.as_ref().and_then(|schedule| schedule.next_after(*last, &settings.timezone));
     has_subject && next.is_some_and(|next| next <= *now)
 }

@@ -13,8 +13,10 @@ impl Plan {
     /// Describes the first thing that a new plan does and the `approved` plan does not, such as "deletes OBJECT". Returns `None`
     /// if the new plan only finishes the work of `approved`.
     pub fn first_unapproved(&self, approved: &Self) -> Option<String> {
-        let forced =
-            self.conflicts.iter().find(|conflict| conflict.is_forced && !approved.conflicts.contains(conflict));
+        let forced = self
+            .conflicts
+            .iter()
+            .find(|conflict| conflict.is_forced && !approved.conflicts.contains(conflict));
         let forced = forced.map(|conflict| {
             format!(
                 "overwrites field {} of {}, which was set by `{}`",
@@ -38,8 +40,10 @@ impl Plan {
     /// Returns the steps that only continue the work of `approved`.
     pub fn steps_approved_by(&self, approved: &Self) -> BTreeSet<&StepId> {
         let departing = approved.departing_members();
-        let forced =
-            self.conflicts.iter().filter(|conflict| conflict.is_forced && !approved.conflicts.contains(conflict));
+        let forced = self
+            .conflicts
+            .iter()
+            .filter(|conflict| conflict.is_forced && !approved.conflicts.contains(conflict));
         let changed =
             self.changes.iter().filter(|(key, change)| !is_approved(key, change, approved));
         let new: BTreeSet<&ObjectKey> =
@@ -52,7 +56,8 @@ impl Plan {
                 return false;
             };
             let departing = |plan: &Self| {
-                let impacts = plan.impacts.iter().filter(|impact| impact.cluster == self.called(cluster));
+                let impacts =
+                    plan.impacts.iter().filter(|impact| impact.cluster == self.called(cluster));
                 impacts.flat_map(|impact| impact.departing.clone()).collect::<BTreeSet<String>>()
             };
             step.risk <= Risk::Moves

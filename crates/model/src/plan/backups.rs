@@ -32,8 +32,9 @@ impl Plan {
         self.backup_actions().filter_map(|(_, action)| {
             let BackupTask::Select { part, .. } = &action.task else { return None };
             let cluster = action.database.cluster.as_str();
-            let is_end =
-                |other: &BackupAction| other.task == BackupTask::Verify && other.database.cluster == cluster;
+            let is_end = |other: &BackupAction| {
+                other.task == BackupTask::Verify && other.database.cluster == cluster
+            };
             let (verify, _) = self.backup_actions().find(|(_, other)| is_end(other))?;
             Some((cluster, part.as_ref().map_or("", |part| part.target.as_str()), verify))
         })

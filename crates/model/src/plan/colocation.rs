@@ -51,13 +51,15 @@ pub fn colocated_groups(observed: &Observed, namespace: &str, topology: &Topolog
     let sites: BTreeMap<&String, [Option<&str>; 2]> =
         storing.map(|(address, _)| sites(address)).collect();
     let has_choice = [0, 1].map(|at| {
-        let mut named = sites.values().filter_map(|site| site[at]).filter(|domain| !domain.is_empty());
+        let mut named =
+            sites.values().filter_map(|site| site[at]).filter(|domain| !domain.is_empty());
         named.next().is_some_and(|first| named.any(|domain| domain != first))
     });
     let mut colocated_groups = [0, 0];
     for holders in topology.groups.values().filter(|holders| holders.len() > 1) {
         let is_shared = |at: &usize| {
-            let mut domains = holders.iter().map(|holder| sites.get(holder).and_then(|site| site[*at]));
+            let mut domains =
+                holders.iter().map(|holder| sites.get(holder).and_then(|site| site[*at]));
             let first = domains.next().flatten();
             has_choice[*at] && first.is_some() && domains.all(|domain| domain == first)
         };

@@ -56,7 +56,13 @@ impl Plan {
         for (index, id) in self.order().unwrap_or_default().into_iter().enumerate() {
             let step = &self.steps[id];
             let effects = step.effects();
-            let start = step.after.iter().filter_map(|dependency| ends.get(dependency)).max().copied().unwrap_or(0);
+            let start = step
+                .after
+                .iter()
+                .filter_map(|dependency| ends.get(dependency))
+                .max()
+                .copied()
+                .unwrap_or(0);
             let end = start.saturating_add(typical_seconds(step));
             ends.insert(id, end);
             let restarts = effects.contains(&StepEffect::RestartsMember);
@@ -89,7 +95,8 @@ impl Plan {
         }
         impact.restarts = restarted.len();
         // Clusters move their data concurrently.
-        let moved = self.impacts.iter().filter(|regions| regions.bytes_moved(self.rebalances(regions)) > 0);
+        let moved =
+            self.impacts.iter().filter(|regions| regions.bytes_moved(self.rebalances(regions)) > 0);
         let copying = moved
             .filter_map(|regions| regions.moving.as_ref()?.seconds)
             .map(|(least, most)| least.midpoint(most));

@@ -87,7 +87,8 @@ impl Policy {
             step.is_passive()
                 || needs_replication && step.clears_stall(id)
                 || is_repair && !deletes_rows
-                || required_effects(plan, step).is_some_and(|effects| effects.is_subset(&self.allow))
+                || required_effects(plan, step)
+                    .is_some_and(|effects| effects.is_subset(&self.allow))
         };
         let order = plan.order().unwrap_or_else(|_| plan.steps.keys().collect());
         order.into_iter().filter(|id| !is_allowed(id)).collect()

@@ -25,7 +25,8 @@ impl MemberFix {
         match self {
             Self::Replace => Some(format!("replace STACK {member}")),
             Self::Consent(consents) => {
-                let flags: String = consents.iter().map(|consent| format!(" --consent {consent}")).collect();
+                let flags: String =
+                    consents.iter().map(|consent| format!(" --consent {consent}")).collect();
                 Some(format!("apply STACK{flags}"))
             }
             Self::ResolveNote(_) => None,

@@ -110,7 +110,8 @@ fn restore_placeholders(plan: &mut Plan) {
     for step in plan.steps.values_mut() {
         if let Action::Execute { database, statement, .. } = &mut step.action {
             let domain = format!(".{}.svc.", database.namespace);
-            let is_member = |word: &str| word.starts_with(&database.cluster) && word.contains(&domain);
+            let is_member =
+                |word: &str| word.starts_with(&database.cluster) && word.contains(&domain);
             *statement = statement.with_legacy_placeholders(is_member);
         }
     }

@@ -483,8 +483,10 @@ fn sets_of<'a>(
     addresses: impl IntoIterator<Item = &'a String>,
     parts: &ObjectOwners,
 ) -> BTreeSet<ObjectKey> {
-    let names: BTreeSet<&str> =
-        addresses.into_iter().filter_map(|address| Some(names::split_address(address)?.0)).collect();
+    let names: BTreeSet<&str> = addresses
+        .into_iter()
+        .filter_map(|address| Some(names::split_address(address)?.0))
+        .collect();
     let sets = parts.keys().filter(|key| key.kind == Kind::StatefulSet);
     sets.filter(|key| names.contains(key.name.as_str())).cloned().collect()
 }

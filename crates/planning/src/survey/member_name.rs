@@ -1,13 +1,11 @@
 //! Resolves a pod name from the user to a member.
 
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
-use tsinfra_model::names;
-use tsinfra_model::observed::{LiveObject, Observed};
-use tsinfra_model::stack::Stack;
+use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::nearest::nearest;
 
-use crate::desired::Desired;
+use super::StackSurvey;
 
 /// The error for a name that matches no member of the stack.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,27 +26,24 @@ fn suggestion(near: Option<&str>) -> String {
     }
 }
 
-/// Returns the pod key and the pool address of the member called `name`.
+pub(super) struct NamedMember {
+    pub(super) pod: ObjectKey,
+    pub(super) pool: ResourceAddress,
+}
+
+/// Returns the member called `name`.
 ///
 /// # Errors
 ///
 /// Returns [`MemberNameError`] if the stack has no such member.
-pub fn resolve(
-    stack: &Stack,
-    desired: &Desired,
-    observed: &Observed,
-    name: &str,
-) -> Result<(ObjectKey, ResourceAddress), MemberNameError> {
-    let pools = desired.clusters.iter().flat_map(|(cluster, desired)| {
-        desired.pools.iter().map(move |pool| (stack.pool_address(cluster, &pool.name), pool))
-    });
-    let members = pools.flat_map(|(address, pool)| {
-        (0..pool.replicas()).map(move |ordinal| (names::pod(&pool.stateful_set, ordinal), address.clone()))
-    });
-    let members: Vec<(ObjectKey, ResourceAddress)> = members.collect();
+pub(super) fn resolve(survey: &StackSurvey, name: &str) -> Result<NamedMember, MemberNameError> {
+    let StackSurvey { stack, observed, .. } = survey;
+    let model = survey.model();
+    let members =
+        || model.pools().flat_map(|pool| pool.members.iter().map(move |member| (pool, member)));
     let has_name = |pod: &ObjectKey| pod.name == name || pod.to_string() == name;
-    if let Some(found) = members.iter().find(|(pod, _)| has_name(pod)) {
-        return Ok(found.clone());
+    if let Some((pool, member)) = members().find(|(_, member)| has_name(&member.key)) {
+        return Ok(NamedMember { pod: member.key.clone(), pool: pool.address.clone() });
     }
     let belongs_to_member = |(key, live): (&ObjectKey, &LiveObject)| {
         live.label(LABEL_STACK) == Some(&stack.name)
@@ -58,6 +53,6 @@ pub fn resolve(
     if observed.objects.iter().any(belongs_to_member) {
         return Err(MemberNameError::UndeclaredPool(name.to_owned()));
     }
-    let near = nearest(name, members.iter().map(|(pod, _)| pod.name.as_str()));
+    let near = nearest(name, members().map(|(_, member)| member.key.name.as_str()));
     Err(MemberNameError::NotFound { name: name.to_owned(), near: near.map(str::to_owned) })
 }

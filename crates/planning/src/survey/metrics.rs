@@ -21,7 +21,9 @@ pub async fn read(
 ) -> Result<(), ReadError> {
     let mut scope = ReadScope::default();
     for (name, cluster) in &desired.clusters {
-        if let Some(topology) = observed.topology(name).filter(|topology| !topology.data_groups.is_empty()) {
+        if let Some(topology) =
+            observed.topology(name).filter(|topology| !topology.data_groups.is_empty())
+        {
             let groups = topology.data_groups.keys().copied();
             scope.add_metrics(&cluster.database, holders(&cluster.database, topology, groups));
         }
@@ -38,8 +40,9 @@ pub async fn read(
         for (pod, streams) in &mut metrics {
             for (key, stream) in streams.iter_mut().flatten() {
                 stream.is_stalled = stream.is_idle_with_backlog()
-                    && before(pod, key)
-                        .is_some_and(|earlier| earlier.is_idle_with_backlog() && earlier.copied == stream.copied);
+                    && before(pod, key).is_some_and(|earlier| {
+                        earlier.is_idle_with_backlog() && earlier.copied == stream.copied
+                    });
             }
         }
     }

@@ -28,9 +28,10 @@ pub async fn read(
     observed: &mut Observed,
 ) -> Result<(), ReadError> {
     let databases = desired.clusters.values().map(|cluster| &cluster.database);
-    let replica_maps = databases
-        .filter(|database| !driver(database.engine).info().can_move_groups)
-        .filter_map(|database| Some((database.clone(), observed.topology(&database.cluster)?.clone())));
+    let replica_maps =
+        databases.filter(|database| !driver(database.engine).info().can_move_groups).filter_map(
+            |database| Some((database.clone(), observed.topology(&database.cluster)?.clone())),
+        );
     let scope = ReadScope { replica_maps: replica_maps.collect(), ..ReadScope::default() };
     if !scope.replica_maps.is_empty() {
         observed.replica_maps.extend(world.observe(&scope).await?.replica_maps);
@@ -41,7 +42,8 @@ pub async fn read(
         pause(world, POLL_INTERVAL).await;
         let metrics = world.observe(&scope).await?.metrics;
         marks.retain(|(sender, stream), mark| {
-            let progress = metrics.get(sender).and_then(|streams| streams.as_ref().ok()?.get(stream));
+            let progress =
+                metrics.get(sender).and_then(|streams| streams.as_ref().ok()?.get(stream));
             progress.is_none_or(|progress| progress.copied < *mark)
         });
     }

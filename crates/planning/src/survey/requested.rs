@@ -13,7 +13,7 @@ use tsinfra_model::world::World;
 use super::{PlanError, StackSurvey, observe};
 use crate::desired::storage::node_of_volume;
 use crate::planner::facts::objects::parts;
-use crate::survey::member_name;
+use crate::survey::member_name::{self, NamedMember};
 
 /// The most cluster addresses that an error lists.
 const SUGGESTIONS_MAX: usize = 6;
@@ -25,9 +25,9 @@ pub async fn restart(
     stack: &Stack,
     address: Option<&str>,
 ) -> Result<Operation, PlanError> {
-    let StackSurvey { stack: original, desired, observed, .. } =
-        observe(world, stack, |_| ()).await?;
-    let parts = parts::parts(&original, &desired, &observed);
+    let survey = observe(world, stack, |_| ()).await?;
+    let StackSurvey { stack, desired, observed, .. } = &survey;
+    let parts = parts::parts(stack, desired, observed);
     let (member, targets) = match address.map(|text| (text, text.parse::<Address>())) {
         None => (None, Vec::new()),
         Some((_, Ok(Address::Object(key)))) if key.kind == Kind::StatefulSet => {
@@ -35,18 +35,19 @@ pub async fn restart(
         }
         Some((_, Ok(part @ (Address::ObjectOwner(_) | Address::Module(_))))) => (None, vec![part]),
         Some((name, _)) => {
-            let (pod, pool) = member_name::resolve(&original, &desired, &observed, name)?;
+            let NamedMember { pod, pool } = member_name::resolve(&survey, name)?;
             (Some(pod), vec![Address::ObjectOwner(pool)])
         }
     };
     let selection = Selection { targets, ..Selection::default() };
     selection.check(&parts, ["the address"; 2])?;
-    let sets = desired.clusters.values().flat_map(|cluster| &cluster.pools).map(|pool| &pool.stateful_set);
+    let sets =
+        desired.clusters.values().flat_map(|cluster| &cluster.pools).map(|pool| &pool.stateful_set);
     let is_named = |set: &&_| {
         selection.is_all()
-            || parts
-                .get(*set)
-                .is_some_and(|part| selection.targets.iter().any(|target| target.matches(set, part)))
+            || parts.get(*set).is_some_and(|part| {
+                selection.targets.iter().any(|target| target.matches(set, part))
+            })
     };
     let pods = sets.filter(is_named).flat_map(|set| observed.pods_of(set));
     let pods = pods.filter(|(key, _)| member.as_ref().is_none_or(|member| member == *key));
@@ -66,9 +67,8 @@ pub async fn repair(
 ) -> Result<Operation, PlanError> {
     let mut named = BTreeSet::new();
     if let Some(name) = member {
-        let StackSurvey { stack: original, desired, observed, .. } =
-            observe(world, stack, |_| ()).await?;
-        named.insert(member_name::resolve(&original, &desired, &observed, name)?.0.name);
+        let survey = observe(world, stack, |_| ()).await?;
+        named.insert(member_name::resolve(&survey, name)?.pod.name);
     }
     Ok(Operation::Repair { command: command("repair", member), members: named })
 }
@@ -79,8 +79,8 @@ pub async fn replace(
     stack: &Stack,
     member: &str,
 ) -> Result<Operation, PlanError> {
-    let StackSurvey { stack, desired, observed, .. } = observe(world, stack, |_| ()).await?;
-    let (pod, pool) = member_name::resolve(&stack, &desired, &observed, member)?;
+    let survey = observe(world, stack, |_| ()).await?;
+    let NamedMember { pod, pool } = member_name::resolve(&survey, member)?;
     Ok(Operation::Replace { pod, pool })
 }
 
@@ -125,8 +125,9 @@ pub async fn vacate(world: &dyn World, stack: &Stack, name: &str) -> Result<Oper
     let labeled = || observed.objects.nodes_named(given).next().map(|(key, _)| key.name.as_str());
     // The volumes of a deleted Node still refer to it.
     let volumes = observed.of_kind(Kind::PersistentVolume);
-    let deleted =
-        || volumes.filter_map(|(_, volume)| node_of_volume(&volume.value)).find(|node| *node == given);
+    let deleted = || {
+        volumes.filter_map(|(_, volume)| node_of_volume(&volume.value)).find(|node| *node == given)
+    };
     let Some(node) = nodes().find(|node| *node == given).or_else(labeled).or_else(deleted) else {
         let near = nearest(given, nodes()).map(str::to_owned);
         return Err(NodeNameError::NotFound { name: given.to_owned(), near }.into());

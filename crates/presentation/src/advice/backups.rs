@@ -12,8 +12,8 @@ pub(super) fn next(
     invocation: &Invocation,
 ) -> Option<Advice> {
     let mut states = observed.inventory.iter().flat_map(|inventory| &inventory.clusters);
-    if let Some((name, _)) =
-        states.find(|(name, state)| state.restoring.contains("") && stack.clusters.contains_key(*name))
+    if let Some((name, _)) = states
+        .find(|(name, state)| state.restoring.contains("") && stack.clusters.contains_key(*name))
     {
         let why = format!(
             "The restore of {} is not complete, so the cluster admits no clients.",
@@ -21,11 +21,13 @@ pub(super) fn next(
         );
         return Some(Advice { why, command: invocation.command("apply STACK") });
     }
-    let running = stack.backups.values().filter(|backup| observed.topology(&backup.cluster).is_some());
+    let running =
+        stack.backups.values().filter(|backup| observed.topology(&backup.cluster).is_some());
     running.into_iter().find_map(|backup| {
         let (limit, address) = (backup.max_age_seconds?, backup.address());
         let newest = cache::read_current(stack, observed, backup).pop();
-        let why = match newest.map(|newest| observed.time.saturating_sub(newest.time).max(0).unsigned_abs())
+        let why = match newest
+            .map(|newest| observed.time.saturating_sub(newest.time).max(0).unsigned_abs())
         {
             None => {
                 format!("{address} has no backup of {}.", stack.cluster_address(&backup.cluster))

@@ -22,7 +22,8 @@ const LIFETIME_PARTS: i32 = 4;
 /// Returns the next command if a member's certificate expires soon. Only an apply gives members a new certificate.
 pub(super) fn next(survey: &StackSurvey, invocation: &Invocation, now: &str) -> Option<Advice> {
     let now = now.parse().ok()?;
-    let (why, command) = survey.stack.clusters.values().find_map(|cluster| problem(survey, cluster, now))?;
+    let (why, command) =
+        survey.stack.clusters.values().find_map(|cluster| problem(survey, cluster, now))?;
     Some(Advice { why, command: invocation.command(command) })
 }
 
@@ -41,7 +42,9 @@ fn problem(
         Some(Err(reason)) => return Some((format!("{}.", capitalized(reason)), "plan STACK")),
         supplied => supplied.and_then(|read| read.as_ref().ok()),
     };
-    let lifetime = supplied.map(|certificate| certificate.expiry.duration_since(certificate.valid_from) / LIFETIME_PARTS);
+    let lifetime = supplied.map(|certificate| {
+        certificate.expiry.duration_since(certificate.valid_from) / LIFETIME_PARTS
+    });
     let remaining = expiry.duration_since(now);
     if remaining > lifetime.map_or(WARN_BEFORE_EXPIRY, |quarter| quarter.min(WARN_BEFORE_EXPIRY)) {
         return None;

@@ -1,12 +1,11 @@
 //! Detects faults that resemble a normal start: outages, stalled pods and replicas that stay out of sync.
 
-use db_engine::engine::Topology;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::shutdown::Shutdown;
-use tsinfra_model::observed::{DatabaseView, LiveObject, Member};
+use tsinfra_model::observed::{DatabaseView, LiveObject};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::wording::summarize_names;
-use tsinfra_planning::desired::DesiredCluster;
+use tsinfra_planning::model::cluster::ClusterModel;
 use tsinfra_planning::survey::StackSurvey;
 
 /// How long a pod may take to become Ready before `status` reports it, in seconds. Measured starts took less than a minute,
@@ -20,16 +19,15 @@ const CATCH_UP_SECONDS: i64 = 120;
 const ELECTION_SECONDS: i64 = 10;
 
 /// Describes why a cluster that has a StatefulSet serves no clients, as a sentence without its full stop.
-pub(super) fn outage(survey: &StackSurvey, name: &str, cluster: &DesiredCluster) -> Option<String> {
-    let cluster_address = survey.stack.cluster_address(name);
-    let exists =
-        cluster.pools.iter().any(|pool| survey.observed.objects.contains_key(&pool.stateful_set));
-    match survey.observed.databases.get(name).filter(|_| !is_stopped(survey, name))? {
+pub(super) fn outage(survey: &StackSurvey, cluster: &ClusterModel<'_>) -> Option<String> {
+    let ClusterModel { name, address, .. } = cluster;
+    let exists = cluster.pools.iter().any(|pool| pool.live.is_some());
+    match survey.observed.databases.get(*name).filter(|_| !is_stopped(survey, name))? {
         DatabaseView::Unreachable { why } => {
-            Some(format!("The database of {cluster_address} does not respond: {why}"))
+            Some(format!("The database of {address} does not respond: {why}"))
         }
         DatabaseView::Absent if exists => Some(format!(
-            "The database of {cluster_address} is down: no member that serves clients is ready"
+            "The database of {address} is down: no member that serves clients is ready"
         )),
         DatabaseView::Absent | DatabaseView::Available(_) => None,
     }
@@ -68,18 +66,10 @@ pub(super) fn stalled_pod(key: &ObjectKey, pod: &LiveObject, now: &str) -> Optio
 }
 
 /// Describes a problem in a responding database that Kubernetes does not show, as a sentence without its full stop.
-pub(super) fn degraded(
-    survey: &StackSurvey,
-    (name, cluster): (&str, &DesiredCluster),
-    topology: &Topology,
-    now: &str,
-) -> Option<String> {
-    let (observed, cluster_address) = (&survey.observed, survey.stack.cluster_address(name));
-    let members = cluster.pools.iter().flat_map(|pool| {
-        (0..pool.replicas()).map(move |ordinal| observed.member(name, &pool.stateful_set, ordinal))
-    });
-    let members: Vec<_> = members.collect();
-    let mut unlisted = members.iter().filter(|member| member.is_serving() && member.listed.is_none());
+pub(super) fn degraded(cluster: &ClusterModel<'_>, now: &str) -> Option<String> {
+    let (topology, address) = (cluster.topology?, &cluster.address);
+    let mut unlisted =
+        cluster.members().filter(|member| member.is_serving() && member.listed.is_none());
     if let Some(member) = unlisted.find(|member| member.claim_with_member_id().is_some()) {
         return Some(format!("{} is ready, but the database no longer lists it", member.key.name));
     }
@@ -89,24 +79,24 @@ pub(super) fn degraded(
     }
     if !topology.leaderless.is_empty() {
         let groups: Vec<&str> = topology.leaderless.iter().map(String::as_str).collect();
-        return Some(format!("Writes to {cluster_address} can fail: {}", summarize_names(&groups)));
+        return Some(format!("Writes to {address} can fail: {}", summarize_names(&groups)));
     }
-    let changed = members.iter().filter_map(|member| readiness_changed(member.pod?)).max();
+    let changed = cluster.members().filter_map(|member| readiness_changed(member.pod?)).max();
     let is_recent =
         changed.zip(unix_seconds(now)).is_some_and(|(at, now)| now - at < CATCH_UP_SECONDS);
     // A pod that is not ready is the better explanation.
-    let is_unexplained = !is_recent && members.iter().all(Member::is_serving);
+    let is_unexplained = !is_recent && cluster.members().all(|member| member.is_serving());
     let elected =
         topology.leader_since.as_deref().and_then(unix_seconds).filter(|_| changed.is_some());
     let age = elected.zip(unix_seconds(now)).map(|(at, now)| now - at);
     if is_unexplained && age.is_some_and(|age| age.abs() < ELECTION_SECONDS) {
         return Some(format!(
-            "{cluster_address} has just elected a leader, although no member restarted. If this repeats, delete the \
+            "{address} has just elected a leader, although no member restarted. If this repeats, delete the \
              leader's pod"
         ));
     }
     let unsynced = topology.out_of_sync.first().filter(|_| is_unexplained)?;
-    Some(format!("The replicas of {cluster_address} are not in sync: {unsynced}"))
+    Some(format!("The replicas of {address} are not in sync: {unsynced}"))
 }
 
 /// Returns the Unix time at which the pod's `Ready` condition last changed.
@@ -114,6 +104,6 @@ fn readiness_changed(pod: &LiveObject) -> Option<i64> {
     unix_seconds(pod.condition("Ready")?.get("lastTransitionTime")?.as_str()?)
 }
 
-fn unix_seconds(time: &str) -> Option<i64> {
+pub(super) fn unix_seconds(time: &str) -> Option<i64> {
     time.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_second)
 }

@@ -1,13 +1,14 @@
 //! Finds problems with a stack's members and databases in the observed state.
 
-use std::collections::BTreeSet;
-
 use db_engine::engine::{MemberState, host};
 use tsinfra_execution::apply::pods;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
-use tsinfra_model::observed::{DatabaseView, LiveObject, Observed};
-use tsinfra_planning::desired::{DesiredCluster, DesiredPool};
+use tsinfra_model::names::NameIndex;
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_planning::model::cluster::ClusterModel;
+use tsinfra_planning::model::member::MemberModel;
+use tsinfra_planning::model::pool::PoolModel;
 use tsinfra_planning::survey::StackSurvey;
 
 use super::health;
@@ -27,162 +28,132 @@ pub(super) struct HealthProblem {
     pub(super) is_explained_by_plan: bool,
 }
 
+impl HealthProblem {
+    fn lasting(member: Option<ObjectKey>, why: String) -> Self {
+        Self { member, why, is_transient: false, is_explained_by_plan: false }
+    }
+
+    fn without_fix(member: Option<ObjectKey>, why: String) -> Self {
+        Self { is_explained_by_plan: true, ..Self::lasting(member, why) }
+    }
+}
+
 /// Returns the most serious problem. Lasting problems come before transient ones.
 pub(super) fn first(survey: &StackSurvey, now: &str) -> Option<HealthProblem> {
-    let clusters =
-        survey.desired.clusters.iter().filter(|(name, _)| !health::is_stopped(survey, name));
-    let mut problems: Vec<HealthProblem> =
-        clusters.flat_map(|(name, cluster)| cluster_problems(survey, name, cluster, now)).collect();
-    problems.sort_by_key(|problem| (problem.is_transient, problem.is_explained_by_plan));
-    problems.into_iter().next()
+    let model = survey.model();
+    let running = model.clusters.iter().filter(|cluster| !health::is_stopped(survey, cluster.name));
+    running
+        .flat_map(|cluster| cluster_problems(survey, cluster, now))
+        .min_by_key(|problem| (problem.is_transient, problem.is_explained_by_plan))
 }
 
 fn cluster_problems(
     survey: &StackSurvey,
-    name: &str,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
     now: &str,
 ) -> Vec<HealthProblem> {
     let observed = &survey.observed;
-    let cluster_address = survey.stack.cluster_address(name);
-    let lasting = |why: String| HealthProblem {
-        member: None,
-        why,
-        is_transient: false,
-        is_explained_by_plan: false,
-    };
-    let topology = match observed.databases.get(name) {
-        Some(DatabaseView::Available(topology)) => Some(topology),
-        _ => None,
-    };
-    let known = observed.stored_cluster_id(name);
+    let ClusterModel { address, topology, .. } = cluster;
+    let known = observed.stored_cluster_id(cluster.name);
     if topology.zip(known).is_some_and(|(topology, known)| topology.cluster_id != known) {
-        return vec![lasting(format!(
-            "A different database is responding in place of {cluster_address}: its cluster ID does not match the state"
-        ))];
+        let why = format!(
+            "A different database is responding in place of {address}: its cluster ID does not \
+             match the state"
+        );
+        return vec![HealthProblem::lasting(None, why)];
     }
-    // Members that the stack newly declares are a pending change, not a problem.
-    let listed = topology.map(|topology| topology.members.keys().map(|address| host(address)).collect());
-    let pod_problems =
-        cluster.pools.iter().flat_map(|pool| pool_problems(pool, observed, listed.as_ref(), now));
-    let mut found: Vec<HealthProblem> = pod_problems.collect();
-    let exists = |pool: &DesiredPool| {
-        observed.objects.contains_key(&pool.stateful_set)
-            || observed.pods_of(&pool.stateful_set).next().is_some()
+    let mut found: Vec<HealthProblem> =
+        cluster.pools.iter().flat_map(|pool| pod_problems(pool, observed, now)).collect();
+    let exists = |pool: &PoolModel<'_>| {
+        pool.live.is_some() || observed.pods_of(&pool.stateful_set).next().is_some()
     };
     if let Some(first) = found.first_mut().filter(|_| !cluster.pools.iter().any(exists)) {
-        first.why = format!(
-            "{cluster_address} is not deployed: it was destroyed, or has not been applied yet"
-        );
+        first.why =
+            format!("{address} is not deployed: it was destroyed, or has not been applied yet");
     }
-    let is_unreachable =
-        matches!(observed.databases.get(name), Some(DatabaseView::Unreachable { .. }));
-    let outage = health::outage(survey, name, cluster);
     // A new cluster does not respond while its members start.
-    if let Some(why) = outage.filter(|_| known.is_some() || is_unreachable && found.is_empty()) {
-        let first = cluster.seed_pool().map(|pool| names::pod(&pool.stateful_set, 0));
-        found.push(HealthProblem { member: first, ..lasting(why) });
+    let should_respond = known.is_some() || cluster.outage.is_some() && found.is_empty();
+    if let Some(why) = health::outage(survey, cluster).filter(|_| should_respond) {
+        let seed = cluster.seed_pool().map(|pool| names::pod(&pool.stateful_set, 0));
+        found.push(HealthProblem::lasting(seed, why));
     }
-    for (address, member) in topology.into_iter().flat_map(|topology| &topology.members) {
+    for (address, entry) in topology.iter().flat_map(|topology| &topology.members) {
         let pod = ObjectKey::namespaced(Kind::Pod, &survey.stack.namespace, host(address));
         let is_reported = found.iter().any(|problem| problem.member.as_ref() == Some(&pod));
-        let stores =
-            cluster.pools.iter().any(|pool| pool.role.stores_data() && pool.addresses.contains(address));
-        let is_unhealthy = match member.state {
+        let is_unhealthy = match entry.state {
             MemberState::Unknown => true,
-            MemberState::ReadOnly => stores,
+            MemberState::ReadOnly => cluster
+                .pools
+                .iter()
+                .any(|pool| pool.role.stores_data() && pool.addresses.contains(address)),
             MemberState::Leaving => {
                 topology.is_some_and(|topology| topology.blocked_removals.contains(address))
             }
             MemberState::Running => false,
         };
         if is_unhealthy && !is_reported {
-            let why = format!("The database reports {} as {}", pod.name, member.status);
-            found.push(HealthProblem { member: Some(pod), ..lasting(why) });
+            let why = format!("The database reports {} as {}", pod.name, entry.status);
+            found.push(HealthProblem::lasting(Some(pod), why));
         }
     }
-    if let Some(topology) = topology {
-        let degraded = health::degraded(survey, (name, cluster), topology, now);
-        found.extend(
-            degraded.map(|why| HealthProblem { is_explained_by_plan: true, ..lasting(why) }),
-        );
-    }
+    found.extend(health::degraded(cluster, now).map(|why| HealthProblem::without_fix(None, why)));
     // These have no immediate fix, so all other problems come first.
-    found.extend(cluster.pools.iter().flat_map(|pool| claim_problems(pool, observed)));
-    found.extend(cluster.pools.iter().flat_map(|pool| volume_problems(pool, observed)));
+    found.extend(
+        cluster.members().filter_map(|member| claim_problem(member, &survey.desired.names)),
+    );
+    found.extend(cluster.members().filter_map(|member| volume_problem(member, observed)));
     found
 }
 
-/// Reports PVCs that are being deleted while a pod uses them. The data loss shows only when the pod next restarts.
-fn claim_problems(pool: &DesiredPool, observed: &Observed) -> Vec<HealthProblem> {
-    let claims = (0..pool.replicas()).flat_map(|ordinal| {
-        pool.claims_of(ordinal).map(move |claim| (names::pod(&pool.stateful_set, ordinal), claim))
-    });
-    let terminating = claims.filter(|(pod, claim)| {
-        observed.objects.get(claim).is_some_and(LiveObject::is_terminating)
-            && !pool.names.is_log_claim(claim)
-            && observed.objects.get(pod).is_some_and(|pod| pod.is_ready() && !pod.is_terminating())
-    });
-    let problems = terminating.map(|(pod, claim)| {
-        let why = format!(
-            "Risk of data loss: PVC {} is being deleted while pod {} uses it. The member will start with an empty \
-             volume after its next restart",
-            claim.name, pod.name
-        );
-        HealthProblem { member: Some(pod), why, is_transient: false, is_explained_by_plan: true }
-    });
-    problems.collect()
+/// Reports a PVC that is being deleted while a pod uses it. The data loss shows only when the pod
+/// next restarts.
+fn claim_problem(member: &MemberModel<'_>, names: &NameIndex) -> Option<HealthProblem> {
+    let terminating = member.storage.iter().find(|volume| {
+        volume.claim.is_some_and(LiveObject::is_terminating) && !names.is_log_claim(&volume.key)
+    })?;
+    let why = format!(
+        "Risk of data loss: PVC {} is being deleted while pod {} uses it. The member will start \
+         with an empty volume after its next restart",
+        terminating.key.name, member.key.name
+    );
+    member.is_serving().then(|| HealthProblem::without_fix(Some(member.key.clone()), why))
 }
 
-/// Reports volumes that are being deleted while they are bound to a member's PVC.
-fn volume_problems(pool: &DesiredPool, observed: &Observed) -> Vec<HealthProblem> {
-    let claims = (0..pool.replicas()).flat_map(|ordinal| {
-        pool.claims_of(ordinal).map(move |claim| (names::pod(&pool.stateful_set, ordinal), claim))
-    });
-    let problems = claims.filter_map(|(pod, claim)| {
-        let volume = observed.terminating_volume(observed.objects.get(&claim)?)?;
+/// Reports a volume that is being deleted while it is bound to a member's PVC.
+fn volume_problem(member: &MemberModel<'_>, observed: &Observed) -> Option<HealthProblem> {
+    member.storage.iter().find_map(|volume| {
+        let name = observed.terminating_volume(volume.claim?)?;
         let why = format!(
-            "Risk of data loss: PersistentVolume {volume} is being deleted while pod {} uses it. The volume remains \
-             only as long as PVC {} exists",
-            pod.name, claim.name
+            "Risk of data loss: PersistentVolume {name} is being deleted while pod {} uses it. The \
+             volume remains only as long as PVC {} exists",
+            member.key.name, volume.key.name
         );
-        Some(HealthProblem { member: Some(pod), why, is_transient: false, is_explained_by_plan: true })
-    });
-    problems.collect()
+        Some(HealthProblem::without_fix(Some(member.key.clone()), why))
+    })
 }
 
-fn pool_problems(
-    pool: &DesiredPool,
-    observed: &Observed,
-    listed: Option<&BTreeSet<&str>>,
-    now: &str,
-) -> Vec<HealthProblem> {
-    let replicas = observed.objects.get(&pool.stateful_set).and_then(|set| set.as_set().replicas());
+fn pod_problems(pool: &PoolModel<'_>, observed: &Observed, now: &str) -> Vec<HealthProblem> {
     let create_failure = pods::creation_error(&pool.stateful_set, observed);
-    let member_problem = |ordinal: u32| {
-        let pod = names::pod(&pool.stateful_set, ordinal);
-        let (why, is_transient) = match observed.objects.get(&pod) {
-            Some(live) => {
-                let (rank, why) = pods::why_pod_not_ready(&pod, live, observed)?;
-                match health::stalled_pod(&pod, live, now).filter(|_| rank >= STARTING_RANK) {
+    let problem = |member: &MemberModel<'_>| {
+        let pod = &member.key;
+        let is_replica = i64::from(member.ordinal) < pool.live_replicas();
+        let (why, is_transient) = match (member.pod, &create_failure) {
+            (Some(live), _) => {
+                let (rank, why) = pods::why_pod_not_ready(pod, live, observed)?;
+                match health::stalled_pod(pod, live, now).filter(|_| rank >= STARTING_RANK) {
                     Some(why) => (why, false),
                     None => (why, rank >= STARTING_RANK),
                 }
             }
-            None => match &create_failure {
-                Some(why) => (format!("{} does not exist: {why}", pod.name), false),
-                None if replicas <= Some(i64::from(ordinal))
-                    && listed.is_some_and(|listed| !listed.contains(pod.name.as_str())) =>
-                {
-                    return None;
-                }
-                // The StatefulSet has not created the pod yet.
-                None => {
-                    (format!("{} does not exist", pod.name), replicas > Some(i64::from(ordinal)))
-                }
-            },
+            (None, Some(why)) => (format!("{} does not exist: {why}", pod.name), false),
+            // A member that the stack newly declares is a pending change, not a problem.
+            (None, None) if !is_replica && member.has_topology && member.listed.is_none() => {
+                return None;
+            }
+            // The StatefulSet has not created the pod yet.
+            (None, None) => (format!("{} does not exist", pod.name), is_replica),
         };
-        Some(HealthProblem { member: Some(pod), why, is_transient, is_explained_by_plan: false })
+        Some(HealthProblem { is_transient, ..HealthProblem::lasting(Some(pod.clone()), why) })
     };
-    (0..pool.replicas()).filter_map(member_problem).collect()
+    pool.members.iter().filter_map(problem).collect()
 }

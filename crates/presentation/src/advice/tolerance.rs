@@ -78,7 +78,8 @@ impl<'a> FailureTolerance<'a> {
 /// Tries the loss of each node or of each zone. `held` lists the groups on each member, by index.
 fn survival<'a>(deployment: &'a Deployment<'a>, held: &[Vec<usize>], kind: Spread) -> Survival<'a> {
     let mut domains: BTreeMap<&str, BTreeSet<usize>> = BTreeMap::new();
-    for (index, member) in deployment.members.iter().enumerate().filter(|(_, member)| member.is_up) {
+    for (index, member) in deployment.members.iter().enumerate().filter(|(_, member)| member.is_up)
+    {
         let domain = match kind {
             Spread::Node => member.node,
             Spread::Zone => member.zone,
@@ -89,8 +90,10 @@ fn survival<'a>(deployment: &'a Deployment<'a>, held: &[Vec<usize>], kind: Sprea
     }
     let (mut critical, mut first, mut unknown_lag) = (Vec::new(), None, None);
     for (name, lost) in domains {
-        let touched: BTreeSet<usize> = lost.iter().flat_map(|member| &held[*member]).copied().collect();
-        let impact = deployment.effect_on(&lost, touched.iter().map(|group| &deployment.groups[*group]));
+        let touched: BTreeSet<usize> =
+            lost.iter().flat_map(|member| &held[*member]).copied().collect();
+        let impact =
+            deployment.effect_on(&lost, touched.iter().map(|group| &deployment.groups[*group]));
         if impact.is_harmful() {
             critical.push(name);
             first.get_or_insert(impact);

@@ -53,10 +53,10 @@ impl UnattendedStatus {
         let history =
             History::from_config_map(value(History::key(namespace, name))).unwrap_or_default();
         Some(Control::from_config_map(value(Control::key(namespace, name))).map(|control| {
-            let (last, checked_after) = control
-                .heartbeat
-                .as_ref()
-                .map_or((installed, 0), |heartbeat| (heartbeat.at.max(installed), heartbeat.checked_after));
+            let (last, checked_after) =
+                control.heartbeat.as_ref().map_or((installed, 0), |heartbeat| {
+                    (heartbeat.at.max(installed), heartbeat.checked_after)
+                });
             let is_running = observed.of_kind(Kind::Pod).any(|(_, pod)| {
                 pod.label(LABEL_UNATTENDED) == Some(name) && LiveObject::is_ready(pod)
             });
@@ -65,7 +65,10 @@ impl UnattendedStatus {
                 // A stopped cluster takes no backups. A drill needs only the repository.
                 let is_up = observed.shutdown(name, &backup.cluster).is_none();
                 let backups = backup.schedule.as_ref().filter(|_| is_up);
-                [(Repair::Backup, backups, &backup.name), (Repair::Drill, backup.drill.as_ref(), &backup.name)]
+                [
+                    (Repair::Backup, backups, &backup.name),
+                    (Repair::Drill, backup.drill.as_ref(), &backup.name),
+                ]
             });
             let scheduled = schedules.filter_map(|(repair, schedule, backup)| {
                 let key = Control::schedule_key(repair, backup);
@@ -86,8 +89,9 @@ impl UnattendedStatus {
                     .runs
                     .iter()
                     .any(|run| run.id > checked_after && run.repair.is_none() && run.steps > 0),
-                silent_seconds: Some(silent)
-                    .filter(|seconds| !is_running && *seconds > 2 * settings.every_seconds + START_SECONDS),
+                silent_seconds: Some(silent).filter(|seconds| {
+                    !is_running && *seconds > 2 * settings.every_seconds + START_SECONDS
+                }),
                 control,
             }
         }))

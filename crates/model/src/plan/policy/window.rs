@@ -53,8 +53,11 @@ impl<'a> WindowGate<'a> {
     pub fn admit(&mut self, plan: &Plan, step: &Step, now: i64) -> Result<(), Postponement> {
         let stops_all = step.has_effect(StepEffect::StopsDatabase)
             && !matches!(step.until, Until::MemberRejoined { .. });
-        let stopped = step.action.object().filter(|_| stops_all).map(|object| plan.cluster_of(object));
-        if !is_disruptive(step) || stopped.as_ref().is_some_and(|cluster| self.stopping.contains(cluster)) {
+        let stopped =
+            step.action.object().filter(|_| stops_all).map(|object| plan.cluster_of(object));
+        if !is_disruptive(step)
+            || stopped.as_ref().is_some_and(|cluster| self.stopping.contains(cluster))
+        {
             return Ok(());
         }
         let is_restart = !step.has_effect(StepEffect::MovesData);
@@ -80,8 +83,9 @@ impl<'a> WindowGate<'a> {
 
     fn fit(&self, needed: u64, step: &Step, now: i64) -> Result<(), Postponement> {
         let (window, openings) = (self.window, self.window.openings(now));
-        let usable =
-            openings.iter().find(|opening| opening.start.max(now).saturating_add_unsigned(needed) <= opening.end);
+        let usable = openings
+            .iter()
+            .find(|opening| opening.start.max(now).saturating_add_unsigned(needed) <= opening.end);
         let time = |instant: i64| local_time(instant, &window.timezone);
         let needs = format!("The step \"{}\" needs {}", step.title, approximate_duration(needed));
         let why = match (usable, openings.first().filter(|opening| opening.start <= now)) {
@@ -123,6 +127,11 @@ fn copy_seconds(plan: &Plan, step: &Step) -> Option<u64> {
     else {
         return Some(all);
     };
-    let bytes = moving.moves.iter().filter(|planned| planned.region == *group).map(|planned| planned.bytes).max()?;
+    let bytes = moving
+        .moves
+        .iter()
+        .filter(|planned| planned.region == *group)
+        .map(|planned| planned.bytes)
+        .max()?;
     bytes.checked_div(moving.speed.0)
 }

@@ -109,9 +109,10 @@ impl GroupSelection<'_> {
             GroupSelector::Move(id) => {
                 topology.data_groups.get(&id).map(|_| id).into_iter().collect()
             }
-            GroupSelector::Restart(address) | GroupSelector::Removal(address) => {
-                all.filter(|(_, group)| group.holders.contains(address)).map(|(id, _)| *id).collect()
-            }
+            GroupSelector::Restart(address) | GroupSelector::Removal(address) => all
+                .filter(|(_, group)| group.holders.contains(address))
+                .map(|(id, _)| *id)
+                .collect(),
             GroupSelector::Members(addresses) => all
                 .filter(|(_, group)| !group.holders.is_disjoint(addresses))
                 .map(|(id, _)| *id)

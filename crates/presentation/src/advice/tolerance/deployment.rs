@@ -1,4 +1,5 @@
-//! Joins a cluster's pods, nodes, voters, replicas and replication lag into the values that failure tolerance depends on.
+//! Reduces a cluster's members, voters, replicas and replication lag to the values that failure
+//! tolerance depends on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,9 +8,10 @@ use db_engine::engine::{EngineTerms, MemberState, Topology, host};
 use db_engine::placement::layout::RegionKind;
 use db_engine::placement::replica_map::ReplicaMap;
 use db_engine::replication::{Gauges, LinkState, links};
-use tsinfra_model::k8s::object::{Kind, LABEL_SERVES, LABEL_STACK, LABEL_ZONE, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_SERVES, ObjectKey};
 use tsinfra_model::observed::replication::holders;
-use tsinfra_model::observed::{DatabaseScope, LiveObject, Observed, ReplicaMapView};
+use tsinfra_model::observed::{DatabaseScope, Observed, ReplicaMapView};
+use tsinfra_planning::model::member::{MemberModel, labeled_pods};
 use tsinfra_planning::planner::facts::databases::replication::unrepaired;
 
 /// A cluster as it runs right now. Members are identified by their index in `members`.
@@ -26,6 +28,7 @@ pub struct Deployment<'a> {
     pub unknown_zone: Option<String>,
 }
 
+/// The facts about a [`MemberModel`] that determine the effect of its loss.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeployedMember<'a> {
     /// The pod name.
@@ -68,37 +71,55 @@ impl<'a> Deployment<'a> {
         let topology = observed.topology(&database.cluster);
         let placement = match topology {
             Some(topology) => placement(observed, database, topology),
-            None => Err("the database does not respond".to_owned()),
+            None => Err(UnknownPlacement::NoResponse),
         };
         let map = placement.as_ref().ok().copied().flatten();
-        let stack = database.labels.get(LABEL_STACK).map(String::as_str);
-        let pods = observed.objects.of_cluster(&database.cluster);
-        let pods =
-            pods.filter(|(key, pod)| key.kind == Kind::Pod && pod.label(LABEL_STACK) == stack);
-        let pods: BTreeMap<&str, &LiveObject> = pods.map(|(key, pod)| (&*key.name, pod)).collect();
-        let listed = topology.into_iter().flat_map(|topology| topology.members.keys().chain(topology.voters.keys()));
+        let pods: BTreeSet<&String> = labeled_pods(observed, database).collect();
+        let listed = topology
+            .into_iter()
+            .flat_map(|topology| topology.members.keys().chain(topology.voters.keys()));
         let listed = listed.chain(map.into_iter().flat_map(|map| &map.members));
-        let names: BTreeSet<&str> = listed.map(|address| host(address)).chain(pods.keys().copied()).collect();
+        let names: BTreeMap<&str, &String> =
+            listed.chain(pods.iter().copied()).map(|name| (host(name), name)).collect();
         if names.is_empty() {
             return None;
         }
         let damaged = unrepaired(observed, database);
-        let member = |name: &&'a str| DeployedMember {
-            may_lack_rows: damaged.iter().any(|pod| pod == name),
-            ..deployed_member(observed, topology, name, pods.get(name).copied())
+        let deployed = |(name, address): (&&'a str, &&'a String)| {
+            let member = MemberModel::named(observed, database, address);
+            let absent = DeployedMember {
+                name,
+                is_read_only: member
+                    .entry
+                    .is_some_and(|entry| entry.state == MemberState::ReadOnly),
+                may_lack_rows: damaged.contains(&member.key.name),
+                ..DeployedMember::default()
+            };
+            // A pod without the cluster's labels only shares the member's name.
+            let Some(pod) = member.pod.filter(|_| pods.contains(&member.key.name)) else {
+                return absent;
+            };
+            DeployedMember {
+                node: member.node,
+                zone: member.zone(),
+                is_up: is_up(&member),
+                serves_clients: pod.label(LABEL_SERVES) == Some("true"),
+                ..absent
+            }
         };
-        let members: Vec<DeployedMember<'a>> = names.iter().map(member).collect();
-        let indexes: BTreeMap<&str, usize> = names.into_iter().zip(0..).collect();
+        let members: Vec<DeployedMember<'a>> = names.iter().map(deployed).collect();
+        let indexes: BTreeMap<&str, usize> = names.into_keys().zip(0..).collect();
         let voters = topology.into_iter().flat_map(|topology| topology.voters.keys());
-        let unsettled = topology.and_then(|topology| topology.out_of_sync.iter().chain(&topology.leaderless).next());
+        let unsettled = topology
+            .and_then(|topology| topology.out_of_sync.iter().chain(&topology.leaderless).next());
         Some(Self {
             terms: driver(database.engine).info().terms,
             voters: voters.map(|address| indexes[host(address)]).collect(),
             groups: topology
                 .zip(map)
-                .map(|(topology, map)| groups(observed, database, (topology, map), &indexes))
+                .map(|(topology, map)| groups(observed, database, topology, map, &indexes))
                 .unwrap_or_default(),
-            doubt: placement.err().or_else(|| unsettled.cloned()),
+            doubt: placement.err().map(|why| why.to_string()).or_else(|| unsettled.cloned()),
             unknown_zone: unknown_zone(observed, &members),
             members,
         })
@@ -110,56 +131,54 @@ impl<'a> Deployment<'a> {
     }
 }
 
-/// Returns the replica locations, `None` if the database holds no replicas, or the reason why the locations are unknown.
+#[derive(Debug, thiserror::Error)]
+enum UnknownPlacement {
+    #[error("the database does not respond")]
+    NoResponse,
+    #[error("a different database is responding")]
+    DifferentDatabase,
+    #[error("the replica placement could not be read: {0}")]
+    Unreadable(String),
+    #[error("the database did not report its replica placement")]
+    NotReported,
+}
+
+/// Returns the replica locations, or `None` if the database holds no replicas.
 fn placement<'a>(
     observed: &'a Observed,
     database: &DatabaseScope,
     topology: &'a Topology,
-) -> Result<Option<&'a ReplicaMap>, String> {
+) -> Result<Option<&'a ReplicaMap>, UnknownPlacement> {
     if observed.stored_cluster_id(&database.cluster).is_some_and(|id| id != topology.cluster_id) {
-        return Err("a different database is responding".to_owned());
+        return Err(UnknownPlacement::DifferentDatabase);
     }
     let map = match (&topology.replicas, observed.replica_maps.get(&database.cluster)) {
         (Some(map), _) | (None, Some(ReplicaMapView::Available(map))) => Some(&**map),
         (None, Some(ReplicaMapView::Unavailable { why })) => {
-            return Err(format!("the replica placement could not be read: {why}"));
+            return Err(UnknownPlacement::Unreadable(why.clone()));
         }
         (None, None) => None,
     };
     match map.filter(|map| !map.groups.is_empty()) {
         None if topology.members.values().any(|member| member.regions > 0) => {
-            Err("the database did not report its replica placement".to_owned())
+            Err(UnknownPlacement::NotReported)
         }
         map => Ok(map),
     }
 }
 
-fn deployed_member<'a>(
-    observed: &'a Observed,
-    topology: Option<&Topology>,
-    name: &'a str,
-    pod: Option<&'a LiveObject>,
-) -> DeployedMember<'a> {
-    let node = pod.and_then(|pod| pod.as_pod().node_name());
-    let live_node = node.and_then(|node| observed.node(node)).flatten();
-    let is_node_ready =
-        live_node.and_then(|node| node.condition("Ready")).is_none_or(|ready| ready["status"] == "True");
-    let listed = topology.and_then(|topology| topology.on_host(name));
-    let is_reachable =
-        topology.is_none_or(|topology| listed.is_some_and(|(address, _)| !topology.is_unreachable(address)));
-    DeployedMember {
-        name,
-        node,
-        zone: live_node.and_then(|node| node.label(LABEL_ZONE)).filter(|zone| !zone.is_empty()),
-        is_up: pod.is_some_and(LiveObject::is_serving) && is_node_ready && is_reachable,
-        is_read_only: listed.is_some_and(|(_, entry)| entry.state == MemberState::ReadOnly),
-        serves_clients: pod.is_some_and(|pod| pod.label(LABEL_SERVES) == Some("true")),
-        may_lack_rows: false,
-    }
+/// True if the pod serves, and neither its Node's status nor the database contradicts that.
+fn is_up(member: &MemberModel<'_>) -> bool {
+    let node_ready = member.live_node().and_then(|node| node.condition("Ready"));
+    member.is_serving()
+        && node_ready.is_none_or(|ready| ready["status"] == "True")
+        && (member.listed.is_some() || !member.has_topology)
+        && !member.is_unreachable()
 }
 
 fn unknown_zone(observed: &Observed, members: &[DeployedMember<'_>]) -> Option<String> {
-    let node = members.iter().find(|member| member.is_up && member.zone.is_none())?.node.unwrap_or("?");
+    let node =
+        members.iter().find(|member| member.is_up && member.zone.is_none())?.node.unwrap_or("?");
     Some(match observed.of_kind(Kind::Node).next() {
         Some(_) => format!("node {node} has no zone label"),
         None => "tsinfra could not list the Kubernetes nodes".to_owned(),
@@ -170,7 +189,8 @@ fn unknown_zone(observed: &Observed, members: &[DeployedMember<'_>]) -> Option<S
 fn groups<'a>(
     observed: &Observed,
     database: &DatabaseScope,
-    (topology, map): (&Topology, &'a ReplicaMap),
+    topology: &Topology,
+    map: &'a ReplicaMap,
     indexes: &BTreeMap<&str, usize>,
 ) -> Vec<PlacedGroup<'a>> {
     let replicated = || topology.data_groups.keys().copied();
@@ -185,10 +205,12 @@ fn groups<'a>(
             observed.overdue.contains(&(sender, (link.group, link.peer.to_owned())))
         };
         let lag = match link.state {
-            LinkState::Measured(it) if it.is_stalled || it.lag() > 0 && is_overdue() => {
-                PeerLag::Lasting(it.lag())
+            LinkState::Measured(progress)
+                if progress.is_stalled || progress.lag() > 0 && is_overdue() =>
+            {
+                PeerLag::Lasting(progress.lag())
             }
-            LinkState::Measured(it) => PeerLag::Momentary(it.lag()),
+            LinkState::Measured(progress) => PeerLag::Momentary(progress.lag()),
             LinkState::Unmetered(_) | LinkState::Unknown(_) => PeerLag::Unknown(link.to_string()),
         };
         if let Some((sender, peer)) =
@@ -203,7 +225,12 @@ fn groups<'a>(
         PlacedGroup {
             id: *id,
             database: map.databases.get(group.database as usize).map_or("", String::as_str),
-            holders: map.layout.holders(index).iter().map(|holder| members[*holder as usize]).collect(),
+            holders: map
+                .layout
+                .holders(index)
+                .iter()
+                .map(|holder| members[*holder as usize])
+                .collect(),
             lag: (is_asynchronous && group.kind == RegionKind::Data)
                 .then(|| lags.remove(id).unwrap_or_default()),
         }

@@ -48,7 +48,8 @@ impl<'a> Deployment<'a> {
         let remains = |member: &usize| self.members[*member].is_up && !lost.contains(member);
         let voters = self.voters.iter().copied().filter(remains).count();
         let failing = lost.iter().map(|index| &self.members[*index]).filter(|member| member.is_up);
-        let mut endpoints = self.members.iter().enumerate().filter(|(_, member)| member.serves_clients);
+        let mut endpoints =
+            self.members.iter().enumerate().filter(|(_, member)| member.serves_clients);
         let mut impact = LossImpact {
             members: failing.map(|member| member.name).collect(),
             lost_quorum: (!self.voters.is_empty() && !is_majority(voters, self.voters.len()))
@@ -63,7 +64,8 @@ impl<'a> Deployment<'a> {
                 impact.without_replica.push(group);
                 continue;
             }
-            let writable = left.iter().filter(|member| !self.members[**member].is_read_only).count();
+            let writable =
+                left.iter().filter(|member| !self.members[**member].is_read_only).count();
             let is_writable = match &group.lag {
                 Some(_) => writable > 0,
                 None => is_majority(writable, group.holders.len()),
@@ -91,7 +93,8 @@ impl<'a> Deployment<'a> {
     pub fn is_colocated(&self, impact: &LossImpact<'_>) -> bool {
         let failing: BTreeSet<&str> = impact.members.iter().copied().collect();
         let several = |members: &[usize]| {
-            members.iter().filter(|member| failing.contains(self.members[**member].name)).count() > 1
+            members.iter().filter(|member| failing.contains(self.members[**member].name)).count()
+                > 1
         };
         let mut groups = impact.unwritable.iter().chain(&impact.without_replica);
         impact.lost_quorum.is_some() && several(&self.voters)
@@ -106,8 +109,10 @@ impl<'a> Deployment<'a> {
         left: &[usize],
     ) {
         let mut is_lagging = false;
-        let senders =
-            group.holders.iter().filter(|holder| self.members[**holder].is_up && !left.contains(holder));
+        let senders = group
+            .holders
+            .iter()
+            .filter(|holder| self.members[**holder].is_up && !left.contains(holder));
         for sender in senders {
             let (mut least, mut is_current, mut unknown) = (None::<u64>, false, None);
             for peer in left {

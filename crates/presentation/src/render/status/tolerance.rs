@@ -122,7 +122,9 @@ pub fn outage_text(cluster: &str, deployment: &Deployment<'_>, outage: &AssumedO
     let mut text = format!("\n{}\n", wrap(&escape_untrusted(&head), "", "  "));
     text += &detail(&format!("Members that fail: {members}"));
     text += &already_down(deployment);
-    text.extend(impact.stopped(terms).iter().map(|stopped| detail(&format!("Downtime: {stopped}"))));
+    text.extend(
+        impact.stopped(terms).iter().map(|stopped| detail(&format!("Downtime: {stopped}"))),
+    );
     let lost = impact.lost(terms).into_iter();
     text.extend(
         lost.map(|loss| detail(&format!("Data loss, unless the volumes are recovered: {loss}"))),

@@ -8,9 +8,9 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::{PodOptions, Tier, Toleration};
 
 use crate::desired::{DesiredPool, storage};
+use crate::model::pool::PoolModel;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
-use crate::planner::model::pool::PoolModel;
 
 /// Returns whether a node accepts a pool's pods now, given its labels, taints and cordon.
 pub fn accepts_pods(node: &LiveObject, pod: &PodOptions) -> bool {
@@ -155,9 +155,9 @@ pub fn has_quorum_despite_failed_nodes(input: &PlanInput<'_>, pool: &DesiredPool
         && ready.len() > down.len()
         && down.into_iter().all(|member| {
             // Once the Node object is deleted, Kubernetes starts the member elsewhere.
-            let node = member.node.and_then(|node| input.observed.node(node).flatten());
+
             is_lost_with_node(input, pool, member.ordinal)
-                || node.is_some_and(|node| !node.is_ready())
+                || member.live_node().is_some_and(|node| !node.is_ready())
         })
 }
 

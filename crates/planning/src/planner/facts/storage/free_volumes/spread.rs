@@ -11,10 +11,10 @@ use crate::desired::spread::layout::{PoolLayout, domain};
 use crate::desired::storage::{
     hostname, {self},
 };
+use crate::model::pool::PoolModel;
 use crate::planner::facts::objects::nodes;
 use crate::planner::facts::storage::{directories, free_volumes};
 use crate::planner::input::PlanInput;
-use crate::planner::model::pool::PoolModel;
 
 /// The number of a pool's members on each node.
 pub struct PoolSpread(pub BTreeMap<String, usize>);
@@ -93,8 +93,9 @@ pub fn limit_to_spread_key(
     }
     let node = |name: &str| directories::find_node(input.observed, name);
     // The scheduler counts only the nodes that accept the pod now.
-    let zone =
-        |name: &str| domain(node(name).filter(|live| layout.mismatch(live).is_none())?, Spread::Zone);
+    let zone = |name: &str| {
+        domain(node(name).filter(|live| layout.mismatch(live).is_none())?, Spread::Zone)
+    };
     let by_zone = |by_node: &BTreeMap<String, usize>| {
         let zones = layout.open_nodes().iter().filter_map(|node| domain(node, Spread::Zone));
         let mut sums: BTreeMap<String, usize> = zones.map(|zone| (zone.to_owned(), 0)).collect();

@@ -1,15 +1,18 @@
 //! A cluster as declared, desired, stored in the state and reported by its database.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 
 use db_engine::drivers::driver;
-use db_engine::engine::{Engine, Outage, Topology};
+use db_engine::engine::{Engine, Outage, Topology, host};
 use tsinfra_model::inventory::ClusterState;
 use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::names;
 use tsinfra_model::observed::{DatabaseView, Observed};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{Cluster, Stack};
 
+use super::member::{MemberModel, labeled_pods};
 use super::pool::PoolModel;
 use crate::desired::{Desired, DesiredCluster};
 
@@ -28,6 +31,7 @@ pub struct ClusterModel<'a> {
     pub outage: Option<&'a Outage>,
     /// The pools in start order.
     pub pools: Vec<PoolModel<'a>>,
+    observed: &'a Observed,
 }
 
 impl<'a> ClusterModel<'a> {
@@ -53,7 +57,39 @@ impl<'a> ClusterModel<'a> {
                 _ => None,
             },
             pools: desired.pools.iter().filter_map(join).collect(),
+            observed,
         })
+    }
+
+    /// The declared members, by pool in start order and then by ordinal.
+    pub fn members(&self) -> impl Iterator<Item = &MemberModel<'a>> {
+        self.pools.iter().flat_map(|pool| &pool.members)
+    }
+
+    /// Every member that is declared, has a pod or is listed by the database, with its pool. The
+    /// members that no declared pool covers come last, sorted by name.
+    pub fn all_members(&self) -> Vec<(Option<&PoolModel<'a>>, MemberModel<'a>)> {
+        let named = |name| MemberModel::named(self.observed, &self.database, name);
+        let mut members = Vec::new();
+        for pool in &self.pools {
+            // A stray pod may have any ordinal, so only the existing pods are added.
+            let pods = self.observed.pods_of(&pool.stateful_set);
+            let mut surplus: Vec<_> = pods
+                .filter(|(key, _)| names::ordinal(key) >= Some(pool.replicas()))
+                .map(|(key, _)| named(&key.name))
+                .collect();
+            surplus.sort_by_key(|member| member.ordinal);
+            let all = pool.members.iter().cloned().chain(surplus);
+            members.extend(all.map(|member| (Some(pool), member)));
+        }
+        let listed = self.topology.into_iter().flat_map(|topology| topology.members.keys());
+        let known = labeled_pods(self.observed, &self.database).chain(listed);
+        let mut others: BTreeMap<&str, &String> = known.map(|name| (host(name), name)).collect();
+        for (_, member) in &members {
+            others.remove(member.key.name.as_str());
+        }
+        members.extend(others.into_values().map(|name| (None, named(name))));
+        members
     }
 
     /// The pools in the order of the stack, which sorts them by name.

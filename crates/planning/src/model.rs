@@ -1,4 +1,5 @@
-//! A combined view of each declared cluster, pool and member with its live objects and its database's member list.
+//! Joins each cluster, pool and member of a stack with its live objects and its database's member
+//! list. The planner, `status` and unattended runs all read members through this model.
 
 pub mod member;
 pub mod pool;
@@ -12,9 +13,9 @@ use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::Stack;
 
 use crate::desired::Desired;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::member::MemberModel;
-use crate::planner::model::pool::PoolModel;
+use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
+use crate::model::pool::PoolModel;
 
 /// The clusters, pools and members that the stack declares. `facts` finds undeclared ones, because that depends on ownership.
 pub struct Model<'a> {
@@ -37,7 +38,9 @@ impl<'a> Model<'a> {
                 let set = &pool.desired.stateful_set;
                 sets.insert(set, (position, index));
                 let members = pool.members.iter().enumerate();
-                pods.extend(members.map(|(ordinal, member)| (host(member.address), (set, ordinal))));
+                pods.extend(
+                    members.map(|(ordinal, member)| (host(member.address), (set, ordinal))),
+                );
             }
         }
         Self { clusters, sets, pods }

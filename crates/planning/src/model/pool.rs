@@ -36,7 +36,8 @@ impl<'a> PoolModel<'a> {
         desired: &'a DesiredPool,
     ) -> Option<Self> {
         let set = &desired.stateful_set;
-        let join = |ordinal| MemberModel::new(stack, observed, &cluster.name, desired, ordinal);
+        let join =
+            |ordinal| MemberModel::declared(stack, observed, &cluster.name, desired, ordinal);
         Some(Self {
             cluster,
             address: stack.pool_address(&cluster.name, &desired.name),
