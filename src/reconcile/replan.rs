@@ -14,7 +14,7 @@ use crate::plan::operation::Operation;
 use crate::plan::selection::Selection;
 use crate::plan::step::{Action, Step, StepId};
 use crate::plan::{Plan, Refusal};
-use crate::survey::{self, PlanRequest};
+use crate::survey::{self, PlanError, PlanRequest};
 use crate::world::World;
 
 /// The most replans in one apply. Dependent changes need a few replans; more indicate a conflict with another writer.
@@ -25,6 +25,18 @@ pub const REPLANS_MAX: usize = 5;
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(120);
 
 const REPLAN_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Why an apply does not continue with a new plan.
+#[derive(Debug, thiserror::Error)]
+enum ReplanError {
+    #[error("replanning failed: {0}")]
+    Failed(#[from] PlanError),
+    /// Holds the first thing that only the new plan does, starting with a verb.
+    #[error("the new plan goes beyond what you approved: it {0}")]
+    Unapproved(String),
+    #[error("the new plan is refused: {}: {}", .0.address, .0.reason)]
+    Refused(Box<Refusal>),
+}
 
 /// An apply that replans automatically.
 #[derive(Clone, Copy)]
@@ -76,8 +88,8 @@ impl ResumableApply<'_> {
                     replans += usize::from(disruptions(&remaining) >= disruptions(&plan));
                     plan = remaining;
                 }
-                Err(reason) => {
-                    on_replan(ReplanEvent::Aborted(&reason));
+                Err(error) => {
+                    on_replan(ReplanEvent::Aborted(&error.to_string()));
                     return (plan, outcome);
                 }
             }
@@ -100,7 +112,7 @@ impl ResumableApply<'_> {
         &self,
         (last, outcome): (&Plan, &ApplyOutcome),
         on_replan: &mut impl FnMut(ReplanEvent<'_>),
-    ) -> Result<Plan, String> {
+    ) -> Result<Plan, ReplanError> {
         let started = self.world.elapsed();
         let mut pending = last.steps.iter().filter(|(id, _)| !outcome.done.contains(id));
         let only_waits = pending.all(|(id, step)| step.is_passive() || step.clears_stall(id));
@@ -112,22 +124,18 @@ impl ResumableApply<'_> {
             request.operation = Operation::FinishReplacement;
         }
         loop {
-            let plan = survey::plan_selection(self.world, &request, self.selection).await;
-            let plan = plan.map_err(|why| format!("replanning failed: {why}"))?;
+            let plan = survey::plan_selection(self.world, &request, self.selection).await?;
             let mut plan = plan.with_invocation(self.approved.called.clone());
             plan.basis.stack_file.clone_from(&self.approved.basis.stack_file);
             let Some(blocked) = plan.refusals.first() else {
                 return match plan.first_unapproved(self.approved) {
                     None => Ok(plan),
-                    Some(new) => {
-                        Err(format!("the new plan goes beyond what you approved: it {new}"))
-                    }
+                    Some(new) => Err(ReplanError::Unapproved(new)),
                 };
             };
             let timed_out = self.world.elapsed().saturating_sub(started) >= timeout;
             if timed_out || self.stop.load(Ordering::Relaxed) {
-                let Refusal { address, reason, .. } = blocked;
-                return Err(format!("the new plan is refused: {address}: {reason}"));
+                return Err(ReplanError::Refused(Box::new(blocked.clone())));
             }
             on_replan(ReplanEvent::Retrying(blocked));
             let until = self.world.elapsed() + REPLAN_INTERVAL;

@@ -29,7 +29,20 @@ use crate::world::records::StackRecords;
 /// Delivers a message to the people on call.
 #[async_trait::async_trait(?Send)]
 pub trait Notifier {
-    async fn send(&self, message: &Value) -> Result<(), String>;
+    async fn send(&self, message: &Value) -> Result<(), NotifyError>;
+}
+
+/// Why a message was not delivered. The webhook's URL is a secret, so no variant contains it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotifyError {
+    #[error("the Secret's key `url` is not a URL: {0}")]
+    InvalidUrl(String),
+    /// The request failed before the server responded.
+    #[error("{0}")]
+    Request(String),
+    /// Holds the HTTP status of the response.
+    #[error("the server responded with {0}")]
+    Rejected(String),
 }
 
 #[derive(Clone, Copy)]
@@ -96,7 +109,7 @@ impl UnattendedRun<'_> {
         let mut notes = RunNotes::default();
         let checked = match self.installation(&cron_job) {
             Ok(installation) => self.work(&installation, &mut notes).await,
-            Err(why) => Err(Skip::Failed(why)),
+            Err(skip) => Err(skip),
         };
         match &checked {
             Ok(situation) => notes.findings.extend(findings::remaining(situation)),
@@ -108,13 +121,15 @@ impl UnattendedRun<'_> {
                     .add(Cause::passing("failure", format!("An unattended run failed: {why}.")));
             }
         }
-        self.finish(&checked, notes).await.map_err(UnattendedError::Records)
+        self.finish(&checked, notes).await
     }
 
-    fn installation(&self, cron_job: &LiveObject) -> Result<Installation, String> {
-        let stack = Stack { target: self.target.clone(), ..stored_stack(cron_job)? };
+    fn installation(&self, cron_job: &LiveObject) -> Result<Installation, Skip> {
+        let stored = stored_stack(cron_job).map_err(Skip::Failed)?;
+        let stack = Stack { target: self.target.clone(), ..stored };
         if (stack.name.as_str(), stack.namespace.as_str()) != (self.stack, self.namespace) {
-            return Err("the CronJob was copied from another stack or namespace".to_owned());
+            let why = "the CronJob was copied from another stack or namespace";
+            return Err(Skip::Failed(why.to_owned()));
         }
         Ok(Installation {
             settings: stack.unattended.clone().unwrap_or_default(),
@@ -162,7 +177,7 @@ impl UnattendedRun<'_> {
         &self,
         checked: &Result<Situation, Skip>,
         notes: RunNotes,
-    ) -> Result<UnattendedReport, String> {
+    ) -> Result<UnattendedReport, UnattendedError> {
         let (records, now) = (self.records(), self.reconciler.world.now());
         let summary = match (&notes.sentences[..], notes.findings.is_empty()) {
             ([], true) => "Nothing to do.".to_owned(),
@@ -182,14 +197,16 @@ impl UnattendedRun<'_> {
             control.clone()
         };
         let control =
-            records.update(beat).await?.ok_or("the stack has no state. Run `tsinfra apply`")?;
+            records.update(beat).await.map_err(UnattendedError::Records)?.ok_or_else(|| {
+                UnattendedError::Records("the stack has no state. Run `tsinfra apply`".to_owned())
+            })?;
         let control = self.announce(control, now).await?;
         let active = control.attention.into_values().filter(|cause| cause.is_active);
         Ok(UnattendedReport { summary, attention: active.map(|cause| cause.message).collect() })
     }
 
     /// Emits one Event and sends one message for each confirmed cause. A message that fails is sent again by the next run.
-    async fn announce(&self, mut control: Control, now: i64) -> Result<Control, String> {
+    async fn announce(&self, mut control: Control, now: i64) -> Result<Control, UnattendedError> {
         let causes = control
             .attention
             .clone()
@@ -215,7 +232,8 @@ impl UnattendedRun<'_> {
                 }
                 control.clone()
             };
-            control = self.records().update(mark).await?.unwrap_or(control);
+            let marked = self.records().update(mark).await.map_err(UnattendedError::Records)?;
+            control = marked.unwrap_or(control);
         }
         Ok(control)
     }

@@ -10,7 +10,7 @@ use tsinfra::desired::unattended::{cron_job_key, role, stored_stack};
 use tsinfra::k8s::object::ObjectKey;
 use tsinfra::plan::operation::Operation;
 use tsinfra::plan::selection::Selection;
-use tsinfra::reconcile::unattended::{Notifier, UnattendedReport, UnattendedRun};
+use tsinfra::reconcile::unattended::{Notifier, NotifyError, UnattendedReport, UnattendedRun};
 use tsinfra::reconcile::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
 use tsinfra::rehearsal::faults::fault::Fault;
 use tsinfra::rehearsal::faults::faulty::FaultyWorld;
@@ -32,9 +32,9 @@ pub(super) struct Inbox {
 
 #[async_trait::async_trait(?Send)]
 impl Notifier for Inbox {
-    async fn send(&self, message: &Value) -> Result<(), String> {
+    async fn send(&self, message: &Value) -> Result<(), NotifyError> {
         if self.is_down.get() {
-            return Err("the server responded with 503".to_owned());
+            return Err(NotifyError::Rejected("503".to_owned()));
         }
         self.messages.borrow_mut().push(message.clone());
         Ok(())

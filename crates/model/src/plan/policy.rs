@@ -45,20 +45,26 @@ impl StepKind {
     }
 }
 
-impl FromStr for StepKind {
-    type Err = String;
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "unknown kind of step `{}`. {}The kinds are {}",
+    escape_untrusted(.name),
+    .near.map(|near| format!("Did you mean `{near}`? ")).unwrap_or_default(),
+    Vec::from_iter(StepKind::all().map(|(name, _)| name)).join(", ")
+)]
+pub struct UnknownStepKind {
+    name: String,
+    near: Option<&'static str>,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for StepKind {
+    type Err = UnknownStepKind;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         let word = text.trim().replace('_', "-").to_ascii_lowercase();
         Self::all().find(|(name, _)| *name == word).map(|(_, kind)| kind).ok_or_else(|| {
-            let names = Self::all().map(|(name, _)| name);
-            let hint = nearest(&word, names.clone()).map(|near| format!("Did you mean `{near}`? "));
-            let all = names.collect::<Vec<&str>>().join(", ");
-            format!(
-                "unknown kind of step `{}`. {}The kinds are {all}",
-                escape_untrusted(text),
-                hint.unwrap_or_default()
-            )
+            let near = nearest(&word, Self::all().map(|(name, _)| name));
+            UnknownStepKind { name: text.to_owned(), near }
         })
     }
 }

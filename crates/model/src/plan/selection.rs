@@ -39,8 +39,16 @@ impl fmt::Display for Address {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "not a valid address.\n\
+     Use cluster.NAME, cluster.NAME.pool.POOL, storage.TIER, module.NAME,\n\
+     or an object such as Service/tsdb/history"
+)]
+pub struct ParseAddressError;
+
 impl FromStr for Address {
-    type Err = String;
+    type Err = ParseAddressError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if let Ok(part) = text.parse() {
@@ -49,12 +57,7 @@ impl FromStr for Address {
         if let Some(names) = module(text) {
             return Ok(Self::Module(names));
         }
-        text.parse().map(Self::Object).map_err(|_| {
-            "not a valid address.\n\
-             Use cluster.NAME, cluster.NAME.pool.POOL, storage.TIER, module.NAME,\n\
-             or an object such as Service/tsdb/history"
-                .to_owned()
-        })
+        text.parse().map(Self::Object).map_err(|_| ParseAddressError)
     }
 }
 

@@ -6,7 +6,7 @@ use reqwest::redirect::Policy;
 use serde_json::Value;
 
 use crate::desired::unattended::WEBHOOK_VARIABLE;
-use crate::reconcile::unattended::Notifier;
+use crate::reconcile::unattended::{Notifier, NotifyError};
 use crate::wording::with_causes;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -24,22 +24,19 @@ impl Webhook {
 
 #[async_trait::async_trait(?Send)]
 impl Notifier for Webhook {
-    async fn send(&self, message: &Value) -> Result<(), String> {
+    async fn send(&self, message: &Value) -> Result<(), NotifyError> {
         // This fails harmlessly if a provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let describe = |error: reqwest::Error| with_causes(&error.without_url());
+        let describe =
+            |error: reqwest::Error| NotifyError::Request(with_causes(&error.without_url()));
         let url = reqwest::Url::parse(&self.url)
-            .map_err(|why| format!("the Secret's key `url` is not a URL: {why}"))?;
+            .map_err(|why| NotifyError::InvalidUrl(why.to_string()))?;
         let client = reqwest::Client::builder()
             .redirect(Policy::none())
             .timeout(TIMEOUT)
             .build()
             .map_err(describe)?;
         let status = client.post(url).json(message).send().await.map_err(describe)?.status();
-        if status.is_success() {
-            Ok(())
-        } else {
-            Err(format!("the server responded with {status}"))
-        }
+        if status.is_success() { Ok(()) } else { Err(NotifyError::Rejected(status.to_string())) }
     }
 }
