@@ -78,7 +78,7 @@ impl ResumableApply<'_> {
             let Some(why) = stale_reason(&outcome).filter(|_| !stopped) else {
                 return (plan, outcome);
             };
-            match self.replan((&plan, &outcome), &mut on_replan).await {
+            match self.replan(&plan, &outcome, &mut on_replan).await {
                 Ok(remaining) if !self.may_continue(&remaining, &outcome) => {
                     return (plan, outcome);
                 }
@@ -110,7 +110,8 @@ impl ResumableApply<'_> {
     /// Plans the remaining work, or returns the reason to stop.
     async fn replan(
         &self,
-        (last, outcome): (&Plan, &ApplyOutcome),
+        last: &Plan,
+        outcome: &ApplyOutcome,
         on_replan: &mut impl FnMut(ReplanEvent<'_>),
     ) -> Result<Plan, ReplanError> {
         let started = self.world.elapsed();

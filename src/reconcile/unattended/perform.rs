@@ -61,7 +61,7 @@ impl UnattendedRun<'_> {
         let (mut key, mut first_step) = (Control::schedule_key(repair, name), String::new());
         if repair != Repair::Drill {
             let plan = request.plan(world).await?;
-            if !is_ready(&plan, limits, (repair, world.now()), notes) {
+            if !is_ready(&plan, limits, repair, world.now(), notes) {
                 return Ok(false);
             }
             if name.is_empty() {
@@ -74,7 +74,7 @@ impl UnattendedRun<'_> {
         let (control, _) = Situation::check_turn(self.records(), installation).await?;
         let attempt = control.attempts.get(&key).map_or(0, |attempts| attempts.count) + 1;
         if attempt > ATTEMPTS_MAX {
-            return self.stop_repeating(task, (&key, &first_step), notes).await.map(|()| false);
+            return self.stop_repeating(task, &key, &first_step, notes).await.map(|()| false);
         }
         // The attempt is counted first, so that a repair that kills the process cannot repeat forever.
         let started = world.now();
@@ -133,7 +133,8 @@ impl UnattendedRun<'_> {
     async fn stop_repeating(
         &self,
         task: &Task,
-        (key, step): (&str, &str),
+        key: &str,
+        step: &str,
         notes: &mut RunNotes,
     ) -> Result<(), Skip> {
         let (now, repair) = (self.reconciler.world.now(), task.repair);
@@ -163,7 +164,8 @@ fn finish_occurrence(control: &mut Control, key: &str, at: i64) {
 fn is_ready(
     plan: &Plan,
     limits: &RunLimits,
-    (repair, now): (Repair, i64),
+    repair: Repair,
+    now: i64,
     notes: &mut RunNotes,
 ) -> bool {
     let fix = format!(

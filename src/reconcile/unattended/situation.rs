@@ -65,8 +65,15 @@ pub(super) struct Situation {
     pub(super) plan: Plan,
     pub(super) control: Control,
     pub(super) history: History,
-    /// The earlier runs that may be finished, each with its number, its kind and its plan.
-    unfinished: Vec<(u64, Repair, Plan)>,
+    unfinished: Vec<UnfinishedRun>,
+}
+
+/// An earlier run whose remaining steps are still approved.
+struct UnfinishedRun {
+    id: u64,
+    /// The kind of work that the remaining steps count as.
+    repair: Repair,
+    plan: Plan,
 }
 
 impl Situation {
@@ -115,12 +122,13 @@ impl Situation {
         };
         let unfinished = journal::unfinished(&history, &control.settled).into_iter();
         let unfinished = unfinished.filter_map(|(repair, run)| {
-            Some((run.id, repair, journal::stored_plan(run).filter(has_same_stack)?))
+            let plan = journal::stored_plan(run).filter(has_same_stack)?;
+            Some(UnfinishedRun { id: run.id, repair, plan })
         });
-        let (unfinished, settings) = (unfinished.collect(), installation.settings.clone());
+        let unfinished = unfinished.collect();
         Ok(Self {
             now: world.now(),
-            settings,
+            settings: installation.settings.clone(),
             installed: installation.since,
             survey,
             plan,
@@ -167,10 +175,10 @@ impl Situation {
     /// Returns the allow-list for those of these kinds of work that the stack allows.
     pub(super) fn policy(&self, repairs: &[Repair]) -> Policy {
         let allowed = repairs.iter().filter(|repair| self.settings.allow.contains(repair));
-        let unfinished = self.unfinished.iter().filter(|(_, repair, _)| repairs.contains(repair));
+        let unfinished = self.unfinished.iter().filter(|run| repairs.contains(&run.repair));
         Policy {
             allow: allowed.copied().map(StepKind::Repair).collect(),
-            unfinished: unfinished.map(|(_, repair, plan)| (*repair, plan.clone())).collect(),
+            unfinished: unfinished.map(|run| (run.repair, run.plan.clone())).collect(),
         }
     }
 
@@ -179,9 +187,9 @@ impl Situation {
         let approvals = self
             .unfinished
             .iter()
-            .filter(|run| run.1 == repair && repair == Repair::FinishApproved);
-        let mut runs =
-            approvals.filter_map(|(id, ..)| self.history.runs.iter().find(|run| run.id == *id));
+            .filter(|run| run.repair == repair && repair == Repair::FinishApproved);
+        let mut runs = approvals
+            .filter_map(|approval| self.history.runs.iter().find(|run| run.id == approval.id));
         runs.find_map(|run| run.window.clone()).or_else(|| self.settings.window.clone())
     }
 
@@ -208,12 +216,10 @@ impl Situation {
             }
         }
         // While a member is down, the plan may lack steps that can be planned only later.
-        for (id, _, approved) in
-            self.unfinished.iter().filter(|_| is_healthy && self.plan.refusals.is_empty())
-        {
+        for run in self.unfinished.iter().filter(|_| is_healthy && self.plan.refusals.is_empty()) {
             let mut remaining =
-                self.plan.steps_approved_by(approved).into_iter().map(|id| &self.plan.steps[id]);
-            control.settled.extend(remaining.all(|step| step.is_passive()).then_some(*id));
+                self.plan.steps_approved_by(&run.plan).into_iter().map(|id| &self.plan.steps[id]);
+            control.settled.extend(remaining.all(|step| step.is_passive()).then_some(run.id));
         }
         control.settled.retain(|id| self.history.runs.iter().any(|run| run.id == *id));
     }

@@ -1,6 +1,6 @@
 //! Detects replicas that share a Kubernetes node or a zone, based on where their pods run now.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::engine::{Topology, host};
 use db_engine::placement::separation_loss::loses_separation;
@@ -42,28 +42,38 @@ pub fn colocation_reason(
     })
 }
 
-/// Returns two counts of replicated region groups: those entirely on one node, and those on several nodes of one zone. A count is
-/// 0 unless the cluster's storage members span several nodes or zones, respectively.
-pub fn colocated_groups(observed: &Observed, namespace: &str, topology: &Topology) -> [usize; 2] {
-    let pod = |address: &String| ObjectKey::namespaced(Kind::Pod, namespace, host(address));
-    let sites = |address| (address, [node(observed, &pod(address)), zone(observed, &pod(address))]);
-    let storing = topology.members.iter().filter(|(_, member)| member.regions > 0);
-    let sites: BTreeMap<&String, [Option<&str>; 2]> =
-        storing.map(|(address, _)| sites(address)).collect();
-    let has_choice = [0, 1].map(|at| {
-        let mut named =
-            sites.values().filter_map(|site| site[at]).filter(|domain| !domain.is_empty());
-        named.next().is_some_and(|first| named.any(|domain| domain != first))
-    });
-    let mut colocated_groups = [0, 0];
-    for holders in topology.groups.values().filter(|holders| holders.len() > 1) {
-        let is_shared = |at: &usize| {
-            let mut domains =
-                holders.iter().map(|holder| sites.get(holder).and_then(|site| site[*at]));
-            let first = domains.next().flatten();
-            has_choice[*at] && first.is_some() && domains.all(|domain| domain == first)
-        };
-        (0..2).find(is_shared).into_iter().for_each(|at| colocated_groups[at] += 1);
+/// The numbers of replicated region groups that have all replicas in one failure domain. A count is
+/// 0 unless the cluster's storage members span several such domains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ColocatedGroups {
+    pub on_one_node: usize,
+    /// The groups that span several nodes of one zone.
+    pub in_one_zone: usize,
+}
+
+pub fn colocated_groups(
+    observed: &Observed,
+    namespace: &str,
+    topology: &Topology,
+) -> ColocatedGroups {
+    let in_one_domain = |locate: Locate| -> BTreeSet<_> {
+        let storage = topology.members.iter().filter(|(_, member)| member.regions > 0);
+        let domains = storage.filter_map(|(address, _)| {
+            let pod = ObjectKey::namespaced(Kind::Pod, namespace, host(address));
+            Some((address, locate(observed, &pod)?))
+        });
+        let domains: BTreeMap<&String, &str> = domains.collect();
+        let named: BTreeSet<_> = domains.values().filter(|domain| !domain.is_empty()).collect();
+        let groups = topology.groups.iter().filter(|(_, holders)| {
+            let mut held = holders.iter().map(|holder| domains.get(holder));
+            let first = held.next().flatten();
+            holders.len() > 1 && first.is_some() && held.all(|domain| domain == first)
+        });
+        groups.map(|(id, _)| id).filter(|_| named.len() > 1).collect()
+    };
+    let (on_node, in_zone) = (in_one_domain(node), in_one_domain(zone));
+    ColocatedGroups {
+        on_one_node: on_node.len(),
+        in_one_zone: in_zone.difference(&on_node).count(),
     }
-    colocated_groups
 }

@@ -185,9 +185,10 @@ fn topology_lines(topology: &Topology, words: &EngineTerms) -> String {
 }
 
 /// Formats warnings about replica groups that have all replicas on one Kubernetes node or all replicas in one zone.
-fn colocated(counts: [usize; 2], words: &EngineTerms) -> String {
-    let places = counts.into_iter().zip(["on one Kubernetes node", "in one zone"]);
-    let lines = places.filter(|(groups, _)| *groups > 0).map(|(groups, place)| {
+fn colocated(counts: colocation::ColocatedGroups, words: &EngineTerms) -> String {
+    let places =
+        [(counts.on_one_node, "on one Kubernetes node"), (counts.in_one_zone, "in one zone")];
+    let lines = places.into_iter().filter(|(groups, _)| *groups > 0).map(|(groups, place)| {
         let (groups, have) = (count(groups, words.group), if groups == 1 { "has" } else { "have" });
         format!("Warning: risk of downtime or data loss. {groups} {have} all replicas {place}.")
     });

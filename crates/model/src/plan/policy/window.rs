@@ -1,6 +1,6 @@
 //! Decides whether a disruptive step fits in a maintenance window.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
 
@@ -32,15 +32,17 @@ pub struct Postponement {
 #[derive(Clone, Debug)]
 pub struct WindowGate<'a> {
     window: &'a MaintenanceWindow,
-    /// The longest restart (`true`) and the longest move (`false`) so far, in seconds.
-    longest: BTreeMap<bool, u64>,
+    /// The longest restart so far, in seconds.
+    longest_restart: u64,
+    /// The longest move so far, in seconds.
+    longest_move: u64,
     /// The clusters whose members have begun to stop all at once.
     stopping: BTreeSet<String>,
 }
 
 impl<'a> WindowGate<'a> {
     pub fn new(window: &'a MaintenanceWindow) -> Self {
-        Self { window, longest: BTreeMap::new(), stopping: BTreeSet::new() }
+        Self { window, longest_restart: 0, longest_move: 0, stopping: BTreeSet::new() }
     }
 
     /// Checks the first disruptive step of a plan, so that no plan starts its preparations in vain.
@@ -60,15 +62,16 @@ impl<'a> WindowGate<'a> {
         {
             return Ok(());
         }
-        let is_restart = !step.has_effect(StepEffect::MovesData);
-        let planned = match is_restart {
+        let needed = if step.has_effect(StepEffect::MovesData) {
+            let planned = copy_seconds(plan, step)
+                .map_or(UNKNOWN_MOVE_SECONDS, |copy| copy.saturating_add(MOVE_SECONDS));
+            planned.max(self.longest_move)
+        } else {
             // The control members start first, and then the others.
-            true if stops_all => 2 * RESTART_SECONDS,
-            true => RESTART_SECONDS,
-            false => copy_seconds(plan, step)
-                .map_or(UNKNOWN_MOVE_SECONDS, |copy| copy.saturating_add(MOVE_SECONDS)),
+            let planned = if stops_all { 2 * RESTART_SECONDS } else { RESTART_SECONDS };
+            planned.max(self.longest_restart)
         };
-        self.fit(planned.max(self.longest.get(&is_restart).copied().unwrap_or(0)), step, now)?;
+        self.fit(needed, step, now)?;
         self.stopping.extend(stopped);
         Ok(())
     }
@@ -76,7 +79,9 @@ impl<'a> WindowGate<'a> {
     /// Records how long a step took. Later steps of the same sort are expected to take at least as long.
     pub fn learn(&mut self, step: &Step, seconds: u64) {
         if is_disruptive(step) {
-            let longest = self.longest.entry(!step.has_effect(StepEffect::MovesData)).or_default();
+            let moves_data = step.has_effect(StepEffect::MovesData);
+            let longest =
+                if moves_data { &mut self.longest_move } else { &mut self.longest_restart };
             *longest = seconds.max(*longest);
         }
     }

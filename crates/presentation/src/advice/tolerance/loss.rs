@@ -76,7 +76,7 @@ impl<'a> Deployment<'a> {
             match &group.lag {
                 Some(lag) if left.len() < group.holders.len() => {
                     impact.may_lose_latest_writes = true;
-                    self.add_lag(&mut impact, (group, lag), &left);
+                    self.add_lag(&mut impact, group, lag, &left);
                 }
                 Some(_) => {}
                 // A majority of the lost replicas may have acknowledged a write on its own.
@@ -105,7 +105,8 @@ impl<'a> Deployment<'a> {
     fn add_lag(
         &self,
         impact: &mut LossImpact<'a>,
-        (group, lags): (&'a PlacedGroup<'a>, &BTreeMap<(usize, usize), PeerLag>),
+        group: &'a PlacedGroup<'a>,
+        lags: &BTreeMap<(usize, usize), PeerLag>,
         left: &[usize],
     ) {
         let mut is_lagging = false;
