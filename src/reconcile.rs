@@ -79,7 +79,8 @@ impl ReconcileEvent<'_> {
                 .map(|refusal| format!("{}; {}", refusal.reason, refusal.help))
                 .collect(),
             Self::Applied { plan, outcome, .. } => {
-                let missing = outcome.outputs.values().flat_map(drill::not_restored);
+                let missing =
+                    drill::restored_backups(outcome).flat_map(|backup| backup.not_restored);
                 let missing = missing
                     .map(|why| format!("not restored: {}", crate::wording::escape_untrusted(why)));
                 outcome.reasons(plan).into_iter().chain(missing).collect()
@@ -288,7 +289,9 @@ impl Reconciler<'_> {
         } else {
             ReconcileEnd::Halted(Box::new(outcome))
         };
-        if let Err(why) = supervisor.end(&end, &detail).await {
+        if let Some(journal) = &supervisor.journal
+            && let Err(why) = journal.end(&end, &detail).await
+        {
             on_event(ReconcileEvent::NotRecorded(&why));
         }
         end

@@ -9,6 +9,7 @@ use db_engine::drivers::driver;
 
 use super::journal::RunJournal;
 use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
+use crate::apply::ApplyOutcome;
 use crate::backup::task::BackupResult;
 use crate::backup::{cache, scratch};
 use crate::inventory::history::CommandKind;
@@ -133,11 +134,14 @@ impl Reconciler<'_> {
                     started.set(started.get().or(Some(self.world.elapsed())))
                 }
                 ReconcileEvent::Applied { outcome, .. } => {
-                    let id = outcome.outputs.values().find_map(restored_id);
                     let took =
                         self.world.elapsed().saturating_sub(started.get().unwrap_or_default());
-                    id.into_iter()
-                        .for_each(|id| drop(restored.replace(Some((id, took.as_secs())))));
+                    // A backup whose users or privileges did not come back is not verified.
+                    if let Some(backup) =
+                        restored_backups(outcome).find(|backup| backup.not_restored.is_empty())
+                    {
+                        restored.replace(Some((backup.id.to_owned(), took.as_secs())));
+                    }
                 }
                 _ => {}
             }
@@ -247,23 +251,19 @@ impl DrillParts<'_> {
     }
 }
 
-/// The definitions that a restore has not brought back.
-pub(super) fn not_restored(output: &StepOutput) -> &[String] {
-    match output {
-        StepOutput::Backup(result)
-            if let BackupResult::Restored { not_restored, .. } = &**result =>
-        {
-            not_restored
-        }
-        _ => &[],
-    }
+pub(super) struct RestoredBackup<'a> {
+    id: &'a str,
+    /// The definitions that the restore has not brought back.
+    pub(super) not_restored: &'a [String],
 }
 
-fn restored_id(output: &StepOutput) -> Option<String> {
-    let StepOutput::Backup(result) = output else { return None };
-    let BackupResult::Restored { backup, not_restored, .. } = &**result else { return None };
-    // A backup whose users or privileges did not come back is not verified.
-    not_restored.is_empty().then(|| backup.id.clone())
+/// Returns the backups that an apply has restored.
+pub(super) fn restored_backups(outcome: &ApplyOutcome) -> impl Iterator<Item = RestoredBackup<'_>> {
+    outcome.outputs.values().filter_map(|output| {
+        let StepOutput::Backup(result) = output else { return None };
+        let BackupResult::Restored { backup, not_restored, .. } = &**result else { return None };
+        Some(RestoredBackup { id: &backup.id, not_restored })
+    })
 }
 
 /// Returns a cluster with the image and the pool sizes that it has now. If it does not exist, the declared values apply.

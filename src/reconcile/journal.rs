@@ -68,7 +68,7 @@ impl<'a> RunJournal<'a> {
         }
         self.began.set(Some(self.records.world.elapsed()));
         self.entry.borrow_mut().started = self.records.world.now();
-        drop(self.save().await);
+        let _ = self.save().await;
     }
 
     /// Records the result. Does nothing if the run never began.

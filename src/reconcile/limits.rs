@@ -45,7 +45,7 @@ impl RunLimits {
 pub(super) struct RunSupervisor<'a> {
     world: &'a dyn World,
     gate: Option<RefCell<WindowGate<'a>>>,
-    journal: Option<RunJournal<'a>>,
+    pub(super) journal: Option<RunJournal<'a>>,
 }
 
 impl<'a> RunSupervisor<'a> {
@@ -61,13 +61,6 @@ impl<'a> RunSupervisor<'a> {
     pub(super) fn observe(&self, plan: &Plan, event: &StepEvent) {
         if let (Some(gate), StepEventKind::Done { took }) = (&self.gate, &event.kind) {
             gate.borrow_mut().learn(&plan.steps[&event.step], took.as_secs());
-        }
-    }
-
-    pub(super) async fn end(&self, end: &ReconcileEnd, detail: &str) -> Result<(), String> {
-        match &self.journal {
-            Some(journal) => journal.end(end, detail).await,
-            None => Ok(()),
         }
     }
 }

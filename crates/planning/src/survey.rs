@@ -199,9 +199,9 @@ pub fn replica_map_queries(
         members::databases(stack).into_iter().filter(|scope| needed.contains(&scope.cluster));
     // A plan has no use for the locations of replicas that only the database can move.
     let databases = databases.filter(|scope| driver(scope.engine).info().can_move_groups);
-    let reachable = databases.filter_map(|scope| match observed.databases.get(&scope.cluster) {
-        Some(DatabaseView::Available(topology)) => Some((scope, topology.clone())),
-        _ => None,
+    let reachable = databases.filter_map(|scope| {
+        let topology = observed.topology(&scope.cluster)?.clone();
+        Some((scope, topology))
     });
     reachable.collect()
 }
@@ -265,13 +265,10 @@ pub async fn plan_selection(
 
 /// The membership of each database that responded.
 fn memberships(observed: &Observed) -> BTreeMap<String, MembershipSnapshot> {
-    let seen = observed.databases.iter().filter_map(|(cluster, view)| match view {
-        DatabaseView::Available(topology) => {
-            Some((cluster.clone(), MembershipSnapshot::from_topology(topology)))
-        }
-        DatabaseView::Absent | DatabaseView::Unreachable { .. } => None,
-    });
-    seen.collect()
+    let snapshot = |cluster: &String| {
+        Some((cluster.clone(), MembershipSnapshot::from_topology(observed.topology(cluster)?)))
+    };
+    observed.databases.keys().filter_map(snapshot).collect()
 }
 
 /// The stack's connection settings, as stored in a plan.

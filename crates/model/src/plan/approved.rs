@@ -6,22 +6,16 @@ use std::collections::BTreeSet;
 use db_engine::database_change::DatabaseCondition;
 
 use super::step::{Risk, Step, StepId, Until};
-use super::{Change, ChangeOperation, Plan};
+use super::{Change, ChangeOperation, FieldConflict, Plan};
 use crate::k8s::object::ObjectKey;
 
 impl Plan {
     /// Describes the first thing that a new plan does and the `approved` plan does not, such as "deletes OBJECT". Returns `None`
     /// if the new plan only finishes the work of `approved`.
     pub fn first_unapproved(&self, approved: &Self) -> Option<String> {
-        let forced = self
-            .conflicts
-            .iter()
-            .find(|conflict| conflict.is_forced && !approved.conflicts.contains(conflict));
-        let forced = forced.map(|conflict| {
-            format!(
-                "overwrites field {} of {}, which was set by `{}`",
-                conflict.field, conflict.object, conflict.manager
-            )
+        let forced = self.new_forced_conflicts(approved).next();
+        let forced = forced.map(|FieldConflict { object, field, manager, .. }| {
+            format!("overwrites field {field} of {object}, which was set by `{manager}`")
         });
         let changed = || {
             let mut changes = self.changes.iter();
@@ -37,13 +31,15 @@ impl Plan {
         forced.or_else(changed).or_else(new_step)
     }
 
+    fn new_forced_conflicts(&self, approved: &Self) -> impl Iterator<Item = &FieldConflict> {
+        let forced = self.conflicts.iter().filter(|conflict| conflict.is_forced);
+        forced.filter(|conflict| !approved.conflicts.contains(conflict))
+    }
+
     /// Returns the steps that only continue the work of `approved`.
     pub fn steps_approved_by(&self, approved: &Self) -> BTreeSet<&StepId> {
         let departing = approved.departing_members();
-        let forced = self
-            .conflicts
-            .iter()
-            .filter(|conflict| conflict.is_forced && !approved.conflicts.contains(conflict));
+        let forced = self.new_forced_conflicts(approved);
         let changed =
             self.changes.iter().filter(|(key, change)| !is_approved(key, change, approved));
         let new: BTreeSet<&ObjectKey> =

@@ -123,6 +123,11 @@ impl Address {
     }
 }
 
+fn matches_any(addresses: &[Address], key: &ObjectKey, parts: &ObjectOwners) -> bool {
+    let unowned = ObjectOwner::default();
+    addresses.iter().any(|address| address.matches(key, parts.get(key).unwrap_or(&unowned)))
+}
+
 fn is_in_module(name: &str, module: &str) -> bool {
     name.strip_prefix(module).is_some_and(|rest| rest.starts_with('.'))
 }
@@ -343,20 +348,14 @@ impl Selection {
 
     /// Returns whether `--target` and `--exclude` select an object directly, not as a dependency of another object.
     pub fn selects(&self, key: &ObjectKey, parts: &ObjectOwners) -> bool {
-        let none = ObjectOwner::default();
-        let part = parts.get(key).unwrap_or(&none);
-        let named = |addresses: &[Address]| addresses.iter().any(|one| one.matches(key, part));
+        let named = |addresses: &[Address]| matches_any(addresses, key, parts);
         (self.targets.is_empty() || named(&self.targets)) && !named(&self.excludes)
     }
 
     fn selected_steps(&self, plan: &Plan, parts: &ObjectOwners) -> BTreeSet<StepId> {
         let (steps, names) = (&plan.steps, &plan.inventory.pools);
-        let none = ObjectOwner::default();
         let is_of = |addresses: &[Address], step: &Step| {
-            objects_of_step(step, parts).iter().any(|key| {
-                let part = parts.get(key).unwrap_or(&none);
-                addresses.iter().any(|address| address.matches(key, part))
-            })
+            objects_of_step(step, parts).iter().any(|key| matches_any(addresses, key, parts))
         };
         // A member's volumes are only useful together, so excluding one PVC also keeps the others.
         let is_excluded = |step: &Step| {
@@ -405,10 +404,8 @@ impl Selection {
     ) -> bool {
         let Some(subject) = refusal_subject(entry, parts) else { return !steps.is_empty() };
         let touches = |step: &Step| {
-            objects_of_step(step, parts).iter().any(|key| {
-                let part = parts.get(key).cloned().unwrap_or_default();
-                subject.matches(key, &part)
-            })
+            let objects = objects_of_step(step, parts);
+            objects.iter().any(|key| matches_any(std::slice::from_ref(&subject), key, parts))
         };
         let overlaps = |one: &Address| one.covers(&subject, parts) || subject.covers(one, parts);
         let is_targeted = self.targets.is_empty() || self.targets.iter().any(overlaps);
@@ -462,8 +459,8 @@ fn objects_of_step(step: &Step, parts: &ObjectOwners) -> BTreeSet<ObjectKey> {
     let mut found: BTreeSet<ObjectKey> = step.action.object().into_iter().cloned().collect();
     match &step.until {
         Until::Accepted | Until::Elapsed { .. } => {}
-        Until::Expanded { claim, .. } => drop(found.insert(claim.clone())),
-        Until::RolledOut { object, .. }
+        Until::Expanded { claim: object, .. }
+        | Until::RolledOut { object, .. }
         | Until::Started { object, .. }
         | Until::ControllerSynced { object }
         | Until::Gone { object }
@@ -472,7 +469,9 @@ fn objects_of_step(step: &Step, parts: &ObjectOwners) -> BTreeSet<ObjectKey> {
         | Until::Restarted { object, .. }
         | Until::Recreated { object, .. }
         | Until::JobCompleted { object }
-        | Until::PodsGone { object } => drop(found.insert(object.clone())),
+        | Until::PodsGone { object } => {
+            found.insert(object.clone());
+        }
         Until::Released { claim, volume } => found.extend([claim.clone(), volume.clone()]),
         Until::MemberRemoved { address, .. } => found.extend(sets_of([address], parts)),
         Until::Joined { addresses, .. } => found.extend(sets_of(addresses, parts)),

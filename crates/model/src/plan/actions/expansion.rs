@@ -3,6 +3,7 @@
 
 use serde_json::{Value, json};
 
+use super::check_uid;
 use crate::k8s::object::ObjectKey;
 use crate::k8s::views::{ClaimView, ObjectView};
 use crate::stack::quantity::Quantity;
@@ -44,12 +45,4 @@ pub fn check_orphan(
 /// Parses a Kubernetes quantity as bytes. Returns 0 if it is invalid.
 pub fn bytes(size: &str) -> u64 {
     size.parse::<Quantity>().map_or(0, |size| size.bytes())
-}
-
-pub(crate) fn check_uid(key: &ObjectKey, live: &Value, uid: &str) -> Result<(), String> {
-    if ObjectView(live).uid().unwrap_or_default() == uid {
-        Ok(())
-    } else {
-        Err(format!("{key} was replaced by a new object with the same name"))
-    }
 }

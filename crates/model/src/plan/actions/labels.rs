@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::check_uid;
 use crate::k8s::object::{
     FIELD_MANAGER, LABEL_CLUSTER, LABEL_MANAGED_BY, LABEL_PART_OF, LABEL_POOL, LABEL_STACK,
     LABEL_TIER, ObjectKey,
@@ -29,9 +30,7 @@ pub fn relabel_patch(
     uid: &str,
     labels: &Relabeling,
 ) -> Result<Option<Value>, String> {
-    if ObjectView(live).uid() != Some(uid) {
-        return Err(format!("{key} was replaced by a new object with the same name"));
-    }
+    check_uid(key, live, uid)?;
     let live_label = |name: &str| ObjectView(live).label(name);
     let taken = OWNER_LABELS.iter().find(|name| {
         let wanted = labels.get(**name).and_then(Option::as_deref);

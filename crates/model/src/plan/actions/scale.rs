@@ -3,9 +3,9 @@
 
 use serde_json::{Value, json};
 
+use super::check_uid;
 use crate::k8s::object::ObjectKey;
 use crate::k8s::views::StatefulSetView;
-use crate::plan::actions::expansion::check_uid;
 use crate::wording::count;
 
 /// Returns the merge patch that scales a StatefulSet from `from` to `to` replicas, or `None` if it already has `to`.
@@ -18,12 +18,12 @@ pub fn scale_patch(
 ) -> Result<Option<Value>, String> {
     check_uid(key, live, uid)?;
     let current = StatefulSetView(live).replicas().unwrap_or(1);
-    match current {
-        _ if current == i64::from(to) => Ok(None),
-        _ if current == i64::from(from) => Ok(Some(json!({ "spec": { "replicas": to } }))),
-        _ => {
-            Err(format!("{key} is now scaled to {current} instead of the expected {from} replicas"))
-        }
+    if current == i64::from(to) {
+        Ok(None)
+    } else if current == i64::from(from) {
+        Ok(Some(json!({ "spec": { "replicas": to } })))
+    } else {
+        Err(format!("{key} is now scaled to {current} instead of the expected {from} replicas"))
     }
 }
 

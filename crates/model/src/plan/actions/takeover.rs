@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 
+use super::check_uid;
 use crate::k8s::object::{LABEL_STACK, ObjectKey};
 use crate::k8s::views::ObjectView;
 
@@ -13,9 +14,7 @@ pub fn takeover_patch(
     uid: &str,
     patch: &Value,
 ) -> Result<Option<Value>, String> {
-    if ObjectView(live).uid() != Some(uid) {
-        return Err(format!("{key} was replaced by a new object with the same name"));
-    }
+    check_uid(key, live, uid)?;
     let [wanted, owner] = [patch, live].map(|object| ObjectView(object).label(LABEL_STACK));
     if wanted.is_some() && owner.is_some() && wanted != owner {
         return Err(format!("{key} was adopted by another stack"));

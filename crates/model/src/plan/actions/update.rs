@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::check_uid;
 use crate::k8s::fields;
 use crate::k8s::object::ObjectKey;
-use crate::k8s::views::ObjectView;
 
 #[derive(Clone, Copy, Debug)]
 pub struct PlannedUpdate<'a> {
@@ -22,9 +22,7 @@ impl PlannedUpdate<'_> {
     /// that a process that resumes after a pause cannot undo another writer's change.
     pub fn is_needed(&self, live: &Value, owned: &BTreeSet<String>) -> Result<bool, String> {
         let Self { object, uid, digest, manifest } = self;
-        if ObjectView(live).uid() != Some(*uid) {
-            return Err(format!("{object} was replaced by a new object with the same name"));
-        }
+        check_uid(object, live, uid)?;
         if fields::changed_fields(manifest, live, owned).is_empty() {
             return Ok(false);
         }

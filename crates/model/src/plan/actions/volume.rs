@@ -7,6 +7,7 @@
 
 use serde_json::{Value, json};
 
+use super::check_uid;
 use crate::k8s::object::{ANNOTATION_PURGE_WITH, Labels, ObjectKey};
 use crate::k8s::views::{ObjectView, VolumeView};
 
@@ -100,9 +101,7 @@ pub fn is_held(volume: &Value, claim: &str) -> bool {
 }
 
 fn check_uids(key: &ObjectKey, live: &Value, uid: &str, claim: &str) -> Result<(), String> {
-    if ObjectView(live).uid() != Some(uid) {
-        return Err(format!("{key} was replaced by a new object with the same name"));
-    }
+    check_uid(key, live, uid)?;
     if VolumeView(live).claim_uid() != Some(claim) {
         return Err(format!("{key} now belongs to a different PVC"));
     }
