@@ -80,8 +80,10 @@ impl<'a> RunJournal<'a> {
             ReconcileEnd::Interrupted | ReconcileEnd::Declined => {
                 (RunResult::Interrupted, "RunInterrupted")
             }
-            ReconcileEnd::Halted(it) if it.has_timed_out() => (RunResult::TimedOut, "RunTimedOut"),
-            ReconcileEnd::Halted(it) if it.is_only_postponed() => {
+            ReconcileEnd::Halted(outcome) if outcome.has_timed_out() => {
+                (RunResult::TimedOut, "RunTimedOut")
+            }
+            ReconcileEnd::Halted(outcome) if outcome.is_only_postponed() => {
                 (RunResult::Postponed, "RunPostponed")
             }
             ReconcileEnd::Postponed(_) => (RunResult::Postponed, "RunPostponed"),

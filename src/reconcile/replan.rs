@@ -156,18 +156,12 @@ fn disruptions(plan: &Plan) -> usize {
 
 /// Why the plan was stale, if staleness was the only failure.
 fn stale_reason(outcome: &ApplyOutcome) -> Option<&str> {
-    let ApplyOutcome {
-        failed: ended,
-        inventory_error: record,
-        stale,
-        cluster_id_mismatch: stranger,
-        lock_error: not_held,
-        ..
-    } = outcome;
-    if record.is_some() || stranger.is_some() || not_held.is_some() {
+    let ApplyOutcome { failed, inventory_error, stale, cluster_id_mismatch, lock_error, .. } =
+        outcome;
+    if inventory_error.is_some() || cluster_id_mismatch.is_some() || lock_error.is_some() {
         return None;
     }
-    let reasons = ended.values().map(|end| match end {
+    let reasons = failed.values().map(|end| match end {
         StepOutcome::Stale(why) => Some(why.as_str()),
         _ => None,
     });

@@ -118,7 +118,7 @@ impl UnattendedRun<'_> {
                 notes.sentences.push("The run failed.".to_owned());
                 notes
                     .findings
-                    .add(Cause::passing("failure", format!("An unattended run failed: {why}.")));
+                    .add(Cause::transient("failure", format!("An unattended run failed: {why}.")));
             }
         }
         self.finish(&checked, notes).await
@@ -227,7 +227,7 @@ impl UnattendedRun<'_> {
                     (stored.has_event, stored.is_notified) = (true, is_notified)
                 });
                 if let Some(Err(why)) = &sent {
-                    Cause::passing("webhook", format!("The webhook failed: {why}."))
+                    Cause::transient("webhook", format!("The webhook failed: {why}."))
                         .store(control, now, false);
                 }
                 control.clone()

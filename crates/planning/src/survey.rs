@@ -311,7 +311,7 @@ async fn observe_and_dry_run(
             break;
         }
     }
-    match seen.changed.iter().find(|(draft, _)| draft.uid.is_some()) {
+    match seen.changed.iter().find(|(candidate, _)| candidate.uid.is_some()) {
         Some((DryRunRequest { object, .. }, why)) => {
             Err(ReadError { operation: format!("dry run of {object}"), cause: why.clone() })
         }
@@ -325,30 +325,30 @@ async fn observe_and_dry_run_once(
     consents: &BTreeSet<String>,
 ) -> Result<DryRunSurvey, ReadError> {
     let survey = observe_for_plan(world, request.stack, &request.operation).await?;
-    let drafts = planner::dry_run_requests(
+    let candidates = planner::dry_run_requests(
         &survey.stack,
         &survey.desired,
         &survey.observed,
         request.operation.purpose(),
     );
-    let dry_runs = drafts.into_iter().map(|draft| {
-        let consented = consents.contains(&draft.object.to_string());
+    let dry_runs = candidates.into_iter().map(|candidate| {
+        let consented = consents.contains(&candidate.object.to_string());
         let restorers =
-            survey.observed.objects.get(&draft.object).and_then(|live| live.restorers());
+            survey.observed.objects.get(&candidate.object).and_then(|live| live.restorers());
         async move {
             let previewed =
-                dry_run(world, &draft, consented, restorers.unwrap_or_default()).await?;
-            Ok::<_, ReadError>((draft, previewed))
+                dry_run(world, &candidate, consented, restorers.unwrap_or_default()).await?;
+            Ok::<_, ReadError>((candidate, previewed))
         }
     });
     let mut responses = stream::iter(dry_runs).buffer_unordered(CONCURRENT_DRY_RUNS_MAX);
     let (mut previews, mut changed) = (BTreeMap::new(), Vec::new());
     while let Some(response) = responses.next().await {
-        let (draft, previewed) = response?;
+        let (candidate, previewed) = response?;
         if let Preview::Stale(why) = &previewed.result {
-            changed.push((draft.clone(), why.clone()));
+            changed.push((candidate.clone(), why.clone()));
         }
-        previews.insert(draft.object, previewed);
+        previews.insert(candidate.object, previewed);
     }
     drop(responses);
     changed.sort_by(|(one, _), (other, _)| one.object.cmp(&other.object));
@@ -358,17 +358,17 @@ async fn observe_and_dry_run_once(
 /// Dry-runs a server-side apply. If fields conflict and tsinfra may take them over from their managers, retries with `force`.
 async fn dry_run(
     world: &dyn World,
-    draft: &DryRunRequest,
+    request: &DryRunRequest,
     consented: bool,
     restorers: BTreeSet<&str>,
 ) -> Result<Previewed, ReadError> {
-    let mut response = world.preview(draft).await?;
+    let mut response = world.preview(request).await?;
     let mut conflicts = Vec::new();
     if let Preview::Conflict(contested) = &response.preview {
         conflicts.clone_from(contested);
         conflicts.retain(|(manager, _)| !restorers.contains(manager.as_str()));
         if field_managers::can_take_over(&conflicts, consented) {
-            response = world.preview(&DryRunRequest { force: true, ..draft.clone() }).await?;
+            response = world.preview(&DryRunRequest { force: true, ..request.clone() }).await?;
         }
     }
     Ok(Previewed { conflicts, result: response.preview, warnings: response.warnings })

@@ -38,13 +38,13 @@ pub(super) struct Cause {
 
 impl Cause {
     /// A cause that may resolve automatically. It is announced only if the next run finds it too.
-    pub(super) fn passing(key: &str, message: String) -> Self {
+    pub(super) fn transient(key: &str, message: String) -> Self {
         let message = escape_untrusted(&truncate(&message, MESSAGE_CHARS_MAX));
         Self { key: truncate(key, 200).into_owned(), message, is_lasting: false }
     }
 
     pub(super) fn lasting(key: &str, message: String) -> Self {
-        Self { is_lasting: true, ..Self::passing(key, message) }
+        Self { is_lasting: true, ..Self::transient(key, message) }
     }
 
     pub(super) fn store(&self, control: &mut Control, now: i64, is_confirmed: bool) {
@@ -141,7 +141,7 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
             .filter(|word| !word.starts_with(|first: char| first.is_ascii_digit()));
         let key = format!("status {}", digest(text.chain([advice.command.as_str()])));
         let run = if advice.why.ends_with(':') { "" } else { " Run" };
-        causes.push(Cause::passing(&key, format!("{}{run} `{}`.", advice.why, advice.command)));
+        causes.push(Cause::transient(&key, format!("{}{run} `{}`.", advice.why, advice.command)));
     }
     let known: String = causes.iter().map(|cause| cause.message.as_str()).collect();
     let running = model
@@ -168,7 +168,7 @@ fn outage(cluster: &ClusterModel<'_>, known: &str) -> Option<Cause> {
         down.join(", ")
     );
     (down.len() > 1 || down.first().is_some_and(|pod| !known.contains(pod)))
-        .then(|| Cause::passing(&key, message))
+        .then(|| Cause::transient(&key, message))
 }
 
 /// Reports a refused plan, or the steps that no allowed kind of work covers.
@@ -183,7 +183,7 @@ fn waiting(situation: &Situation) -> Option<Cause> {
             "The plan is refused for {}: {}. Run `tsinfra plan STACK`.",
             refusal.address, refusal.reason
         );
-        return Some(Cause::passing(&key, message));
+        return Some(Cause::transient(&key, message));
     }
     let steps = situation.policy(&Repair::ALL).unapproved(plan);
     let titles: Vec<&str> =
@@ -198,7 +198,7 @@ fn waiting(situation: &Situation) -> Option<Cause> {
         count(steps.len(), "step"),
         titles.join("; ")
     );
-    (!steps.is_empty()).then(|| Cause::passing(&steps_key("waiting", plan, steps), message))
+    (!steps.is_empty()).then(|| Cause::transient(&steps_key("waiting", plan, steps), message))
 }
 
 /// Reports each backup and drill whose attempts have all failed, until one succeeds.
@@ -240,6 +240,6 @@ fn full_volumes(situation: &Situation) -> impl Iterator<Item = Cause> {
             ),
             Ok(_) => return None,
         };
-        Some(Cause::passing(&format!("volume {}", claim.key.name), message))
+        Some(Cause::transient(&format!("volume {}", claim.key.name), message))
     })
 }

@@ -71,7 +71,7 @@ impl UnattendedRun<'_> {
                 );
             }
         }
-        let (control, _) = Situation::check_turn(self.records(), installation).await?;
+        let (control, _) = Situation::check_may_act(self.records(), installation).await?;
         let attempt = control.attempts.get(&key).map_or(0, |attempts| attempts.count) + 1;
         if attempt > ATTEMPTS_MAX {
             return self.stop_repeating(task, &key, &first_step, notes).await.map(|()| false);
@@ -173,7 +173,7 @@ fn is_ready(
         plan.requested_by.as_ref().map_or("tsinfra status STACK".to_owned(), |_| plan.command())
     );
     let blocked = |why: &str| {
-        Cause::passing(&format!("{repair} blocked"), format!("`{repair}` cannot run: {why}"))
+        Cause::transient(&format!("{repair} blocked"), format!("`{repair}` cannot run: {why}"))
     };
     let title =
         |ids: &[StepId]| ids.first().map(|id| plan.steps[id].title.clone()).unwrap_or_default();
@@ -181,10 +181,12 @@ fn is_ready(
         (Some(refusal), _) => notes
             .findings
             .add(blocked(&format!("{}. How to fix: {}.", refusal.reason, refusal.help))),
-        (None, Some(ReconcileEnd::Postponed(it))) if it.fits_later => {
-            notes.sentences.push(format!("`{repair}` is waiting. {}", it.why))
+        (None, Some(ReconcileEnd::Postponed(postponement))) if postponement.fits_later => {
+            notes.sentences.push(format!("`{repair}` is waiting. {}", postponement.why))
         }
-        (None, Some(ReconcileEnd::Postponed(it))) => notes.findings.add(blocked(&it.why)),
+        (None, Some(ReconcileEnd::Postponed(postponement))) => {
+            notes.findings.add(blocked(&postponement.why))
+        }
         (None, Some(ReconcileEnd::NotAllowed(steps))) => {
             notes.findings.add(blocked(&format!("its plan also needs to {}. {fix}", title(&steps))))
         }
@@ -199,12 +201,14 @@ fn describe(end: Option<&ReconcileEnd>, title: &str, cause: &str) -> (bool, Stri
     match end {
         Some(ReconcileEnd::Complete) => (true, format!("`{title}` is complete.")),
         Some(ReconcileEnd::Interrupted) => (false, format!("`{title}` was interrupted.")),
-        Some(ReconcileEnd::Postponed(it)) => (false, format!("`{title}` is waiting. {}", it.why)),
-        Some(ReconcileEnd::Halted(it)) if it.is_only_postponed() => {
+        Some(ReconcileEnd::Postponed(postponement)) => {
+            (false, format!("`{title}` is waiting. {}", postponement.why))
+        }
+        Some(ReconcileEnd::Halted(outcome)) if outcome.is_only_postponed() => {
             (false, format!("`{title}` is waiting. {cause}"))
         }
-        Some(ReconcileEnd::Halted(it))
-            if matches!(it.lock_error, Some(crate::apply::LockError::Taken(_))) =>
+        Some(ReconcileEnd::Halted(outcome))
+            if matches!(outcome.lock_error, Some(crate::apply::LockError::Taken(_))) =>
         {
             (false, format!("`{title}` did not start: {cause}."))
         }

@@ -82,7 +82,7 @@ impl Situation {
         installation: &Installation,
     ) -> Result<Self, Skip> {
         let StackRecords { world, namespace, stack } = records;
-        let (control, lease) = Self::check_turn(records, installation).await?;
+        let (control, lease) = Self::check_may_act(records, installation).await?;
         let mut plan = survey::plan(world, &installation.planning()).await?;
         let extend = |scope: &mut ReadScope| {
             scope.events_in = Some(namespace.to_owned());
@@ -99,7 +99,7 @@ impl Situation {
             world.observe(&ReadScope { mounts, ..ReadScope::default() }).await?.usage;
         let history: History = records.read().await.map_err(Skip::Failed)?;
         // The observations of an apply's intermediate state would cause false alerts.
-        if Self::check_turn(records, installation).await?.1 != lease {
+        if Self::check_may_act(records, installation).await?.1 != lease {
             return Err(Skip::Yielded("Another command ran during the check.".to_owned()));
         }
         let stopped = members::possibly_stopped(&survey, &control, &history);
@@ -140,7 +140,7 @@ impl Situation {
 
     /// Fails unless the run may act: it is not paused, its stack is current, and no live process holds the lock. Returns the control
     /// record and the lock's Lease.
-    pub(super) async fn check_turn(
+    pub(super) async fn check_may_act(
         records: StackRecords<'_>,
         installation: &Installation,
     ) -> Result<(Control, Option<LiveObject>), Skip> {

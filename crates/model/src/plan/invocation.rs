@@ -68,16 +68,16 @@ impl Invocation {
 }
 
 /// Builds a kubectl command for the stack's Kubernetes cluster and namespace.
-pub fn kubectl(place: &Connection, namespace: &str, args: &str) -> String {
-    let (kubeconfig, context) = match place {
+pub fn kubectl(connection: &Connection, namespace: &str, args: &str) -> String {
+    let (kubeconfig, context) = match connection {
         Connection::Sandbox => (None, None),
         Connection::Kubernetes { kubeconfig, context } => (kubeconfig.as_ref(), context.as_ref()),
     };
     let option = |name: &str, value: Option<&String>| {
         value.map(|value| format!(" {name} {}", quoted(value))).unwrap_or_default()
     };
-    let place = option("--kubeconfig", kubeconfig) + &option("--context", context);
-    format!("kubectl{place} -n {namespace} {args}")
+    let options = option("--kubeconfig", kubeconfig) + &option("--context", context);
+    format!("kubectl{options} -n {namespace} {args}")
 }
 
 pub fn quoted(word: &str) -> String {

@@ -80,28 +80,28 @@ pub struct ObjectOwner {
 pub type ObjectOwners = BTreeMap<ObjectKey, ObjectOwner>;
 
 impl Address {
-    /// Returns whether the address matches the object `key`. `part` is that object's cluster, pool and tier.
-    pub fn matches(&self, key: &ObjectKey, part: &ObjectOwner) -> bool {
+    /// Returns whether the address matches the object `key`. `owner` is that object's cluster, pool and tier.
+    pub fn matches(&self, key: &ObjectKey, owner: &ObjectOwner) -> bool {
         match self {
             Self::ObjectOwner(ResourceAddress::Cluster(cluster)) => {
-                part.cluster.as_ref() == Some(cluster)
+                owner.cluster.as_ref() == Some(cluster)
             }
             Self::ObjectOwner(ResourceAddress::Pool(cluster, pool)) => {
-                part.cluster.as_ref() == Some(cluster) && part.pool.as_ref() == Some(pool)
+                owner.cluster.as_ref() == Some(cluster) && owner.pool.as_ref() == Some(pool)
             }
             Self::ObjectOwner(ResourceAddress::Tier(tier)) => {
                 matches!(key.kind, Kind::StorageClass | Kind::PersistentVolume)
-                    && part.tier.as_ref() == Some(tier)
+                    && owner.tier.as_ref() == Some(tier)
             }
             Self::Module(module) => {
-                part.cluster.iter().chain(&part.tier).any(|name| is_in_module(name, module))
+                owner.cluster.iter().chain(&owner.tier).any(|name| is_in_module(name, module))
             }
             Self::Object(object) => object == key,
         }
     }
 
     /// Returns whether this address matches everything that `other` matches.
-    fn covers(&self, other: &Self, parts: &ObjectOwners) -> bool {
+    fn covers(&self, other: &Self, owners: &ObjectOwners) -> bool {
         match (self, other) {
             _ if self == other => true,
             (
@@ -117,15 +117,15 @@ impl Address {
                 )
                 | Self::Module(name),
             ) => is_in_module(name, module),
-            (_, Self::Object(key)) => parts.get(key).is_some_and(|part| self.matches(key, part)),
+            (_, Self::Object(key)) => owners.get(key).is_some_and(|owner| self.matches(key, owner)),
             _ => false,
         }
     }
 }
 
-fn matches_any(addresses: &[Address], key: &ObjectKey, parts: &ObjectOwners) -> bool {
+fn matches_any(addresses: &[Address], key: &ObjectKey, owners: &ObjectOwners) -> bool {
     let unowned = ObjectOwner::default();
-    addresses.iter().any(|address| address.matches(key, parts.get(key).unwrap_or(&unowned)))
+    addresses.iter().any(|address| address.matches(key, owners.get(key).unwrap_or(&unowned)))
 }
 
 fn is_in_module(name: &str, module: &str) -> bool {
@@ -196,22 +196,22 @@ impl PartialDestroyError {
 fn partly_selected_cluster<'a>(
     address: &'a Address,
     named: &[Address],
-    parts: &'a ObjectOwners,
+    owners: &'a ObjectOwners,
 ) -> Option<&'a String> {
     let is_data =
         |key: &ObjectKey| matches!(key.kind, Kind::PersistentVolumeClaim | Kind::PersistentVolume);
     let (cluster, is_same_kind): (&String, fn(&ObjectKey) -> bool) = match address {
         Address::ObjectOwner(ResourceAddress::Pool(cluster, _)) => (cluster, |_| true),
         Address::Object(key) if is_data(key) => {
-            (parts.get(key)?.cluster.as_ref()?, |key| key.kind == Kind::PersistentVolumeClaim)
+            (owners.get(key)?.cluster.as_ref()?, |key| key.kind == Kind::PersistentVolumeClaim)
         }
         _ => return None,
     };
-    let is_unselected = |(key, part): (&ObjectKey, &ObjectOwner)| {
-        let is_of = part.cluster.as_ref() == Some(cluster) && part.pool.is_some();
-        is_of && is_same_kind(key) && !named.iter().any(|address| address.matches(key, part))
+    let is_unselected = |(key, owner): (&ObjectKey, &ObjectOwner)| {
+        let is_of = owner.cluster.as_ref() == Some(cluster) && owner.pool.is_some();
+        is_of && is_same_kind(key) && !named.iter().any(|address| address.matches(key, owner))
     };
-    parts.iter().any(is_unselected).then_some(cluster)
+    owners.iter().any(is_unselected).then_some(cluster)
 }
 
 /// Explains why a part of a cluster cannot be destroyed alone, and suggests an alternative.
@@ -249,17 +249,17 @@ impl Selection {
     /// the names of the target flag and the exclude flag, for the error message.
     pub fn check(
         &self,
-        parts: &ObjectOwners,
+        owners: &ObjectOwners,
         flags: [&'static str; 2],
     ) -> Result<(), UnknownAddress> {
         let flagged = self.targets.iter().map(|target| (flags[0], target));
         let mut flagged = flagged.chain(self.excludes.iter().map(|one| (flags[1], one)));
         let matches_nothing =
-            |address: &Address| !parts.iter().any(|(key, part)| address.matches(key, part));
+            |address: &Address| !owners.iter().any(|(key, owner)| address.matches(key, owner));
         match flagged.find(|(_, address)| matches_nothing(address)) {
             Some((flag, address)) => {
                 let address = address.to_string();
-                let near = near(&address, parts);
+                let near = near(&address, owners);
                 Err(UnknownAddress { flag, address, near })
             }
             None => Ok(()),
@@ -271,28 +271,28 @@ impl Selection {
     fn cluster_using_tier_of<'a>(
         &self,
         target: &Address,
-        parts: &'a ObjectOwners,
+        owners: &'a ObjectOwners,
     ) -> Option<&'a String> {
         let Address::Object(volume) = target else { return None };
-        let part = parts.get(volume).filter(|_| volume.kind == Kind::PersistentVolume)?;
-        let tier = part.tier.as_ref().filter(|_| part.cluster.is_none())?;
+        let owner = owners.get(volume).filter(|_| volume.kind == Kind::PersistentVolume)?;
+        let tier = owner.tier.as_ref().filter(|_| owner.cluster.is_none())?;
         let runs = |cluster: &&String| {
-            parts.iter().any(|(key, part)| {
+            owners.iter().any(|(key, owner)| {
                 let is_cluster_set =
-                    key.kind == Kind::StatefulSet && part.cluster.as_ref() == Some(cluster);
-                is_cluster_set && !self.targets.iter().any(|target| target.matches(key, part))
+                    key.kind == Kind::StatefulSet && owner.cluster.as_ref() == Some(cluster);
+                is_cluster_set && !self.targets.iter().any(|target| target.matches(key, owner))
             })
         };
-        let of_tier = parts.iter().filter(|(key, part)| {
-            key.kind == Kind::PersistentVolumeClaim && part.tier.as_ref() == Some(tier)
+        let of_tier = owners.iter().filter(|(key, owner)| {
+            key.kind == Kind::PersistentVolumeClaim && owner.tier.as_ref() == Some(tier)
         });
-        of_tier.filter_map(|(_, part)| part.cluster.as_ref()).find(runs)
+        of_tier.filter_map(|(_, owner)| owner.cluster.as_ref()).find(runs)
     }
 
     /// Rejects a destroy that targets a pool or a member's data but leaves the rest of the cluster.
     pub fn check_destroy(
         &self,
-        parts: &ObjectOwners,
+        owners: &ObjectOwners,
         names: &NameIndex,
         flag: &'static str,
     ) -> Result<(), PartialDestroyError> {
@@ -300,11 +300,11 @@ impl Selection {
              To remove only the volume, delete it from its tier in the stack and apply";
         for target in &self.targets {
             let user = self
-                .cluster_using_tier_of(target, parts)
+                .cluster_using_tier_of(target, owners)
                 .map(|cluster| (cluster, COULD_BIND_VOLUME.to_owned()));
             let partly_selected = || {
                 Some((
-                    partly_selected_cluster(target, &self.targets, parts)?,
+                    partly_selected_cluster(target, &self.targets, owners)?,
                     instead(target, names),
                 ))
             };
@@ -317,11 +317,11 @@ impl Selection {
 
     /// Reduces a plan to the selection. Targets keep the matching steps, their transitive dependencies and the waits
     /// for kept steps. Excludes drop the matching steps and their transitive dependents.
-    pub fn filter_plan(&self, mut plan: Plan, parts: &ObjectOwners) -> Plan {
+    pub fn filter_plan(&self, mut plan: Plan, owners: &ObjectOwners) -> Plan {
         if self.is_all() {
             return plan;
         }
-        let kept = self.selected_steps(&plan, parts);
+        let kept = self.selected_steps(&plan, owners);
         let (steps, refusals) = (plan.steps.len(), plan.refusals.len());
         plan.steps.retain(|id, _| kept.contains(id));
         let all_changes: BTreeSet<ObjectKey> = plan.changes.keys().cloned().collect();
@@ -329,11 +329,11 @@ impl Selection {
             |plan: &Plan, key: &ObjectKey| is_performed(&plan.steps, key, &plan.changes[key]);
         let changes: BTreeSet<ObjectKey> = all_changes
             .into_iter()
-            .filter(|key| left(&plan, key).unwrap_or_else(|| self.selects(key, parts)))
+            .filter(|key| left(&plan, key).unwrap_or_else(|| self.selects(key, owners)))
             .collect();
         plan.changes.retain(|key, _| changes.contains(key));
         plan.conflicts.retain(|conflict| changes.contains(&conflict.object));
-        let keeps_refusal = |entry: &Refusal| self.keeps_refusal(entry, &plan.steps, parts);
+        let keeps_refusal = |entry: &Refusal| self.keeps_refusal(entry, &plan.steps, owners);
         plan.refusals =
             plan.refusals.iter().filter(|entry| keeps_refusal(entry)).cloned().collect();
         let text = |addresses: &[Address]| addresses.iter().map(Address::to_string).collect();
@@ -347,24 +347,24 @@ impl Selection {
     }
 
     /// Returns whether `--target` and `--exclude` select an object directly, not as a dependency of another object.
-    pub fn selects(&self, key: &ObjectKey, parts: &ObjectOwners) -> bool {
-        let named = |addresses: &[Address]| matches_any(addresses, key, parts);
+    pub fn selects(&self, key: &ObjectKey, owners: &ObjectOwners) -> bool {
+        let named = |addresses: &[Address]| matches_any(addresses, key, owners);
         (self.targets.is_empty() || named(&self.targets)) && !named(&self.excludes)
     }
 
-    fn selected_steps(&self, plan: &Plan, parts: &ObjectOwners) -> BTreeSet<StepId> {
+    fn selected_steps(&self, plan: &Plan, owners: &ObjectOwners) -> BTreeSet<StepId> {
         let (steps, names) = (&plan.steps, &plan.inventory.pools);
         let is_of = |addresses: &[Address], step: &Step| {
-            objects_of_step(step, parts).iter().any(|key| matches_any(addresses, key, parts))
+            objects_of_step(step, owners).iter().any(|key| matches_any(addresses, key, owners))
         };
         // A member's volumes are only useful together, so excluding one PVC also keeps the others.
         let is_excluded = |step: &Step| {
-            let owner = match &step.action {
+            let member = match &step.action {
                 Action::Delete { object, .. } => names.owner_of_claim(object),
                 _ => None,
             };
             let mut siblings =
-                owner.into_iter().flat_map(|(set, ordinal)| names.claims(&set, ordinal));
+                member.into_iter().flat_map(|(set, ordinal)| names.claims(&set, ordinal));
             is_of(&self.excludes, step)
                 || siblings.any(|key| self.excludes.contains(&Address::Object(key)))
         };
@@ -400,16 +400,16 @@ impl Selection {
         &self,
         entry: &Refusal,
         steps: &BTreeMap<StepId, Step>,
-        parts: &ObjectOwners,
+        owners: &ObjectOwners,
     ) -> bool {
-        let Some(subject) = refusal_subject(entry, parts) else { return !steps.is_empty() };
+        let Some(subject) = refusal_subject(entry, owners) else { return !steps.is_empty() };
         let touches = |step: &Step| {
-            let objects = objects_of_step(step, parts);
-            objects.iter().any(|key| matches_any(std::slice::from_ref(&subject), key, parts))
+            let objects = objects_of_step(step, owners);
+            objects.iter().any(|key| matches_any(std::slice::from_ref(&subject), key, owners))
         };
-        let overlaps = |one: &Address| one.covers(&subject, parts) || subject.covers(one, parts);
+        let overlaps = |one: &Address| one.covers(&subject, owners) || subject.covers(one, owners);
         let is_targeted = self.targets.is_empty() || self.targets.iter().any(overlaps);
-        let left_out = self.excludes.iter().any(|one| one.covers(&subject, parts));
+        let left_out = self.excludes.iter().any(|one| one.covers(&subject, owners));
         steps.values().any(touches) || is_targeted && !left_out
     }
 }
@@ -419,11 +419,11 @@ const SINGLE_OBJECT_RULES: [Rule; 4] =
     [Rule::Conflict, Rule::Immutable, Rule::Quorum, Rule::Refused];
 
 /// Returns the cluster, pool or object that a refusal concerns, or `None` if it concerns no known cluster.
-fn refusal_subject(entry: &Refusal, parts: &ObjectOwners) -> Option<Address> {
+fn refusal_subject(entry: &Refusal, owners: &ObjectOwners) -> Option<Address> {
     match entry.address.parse().ok()? {
         Address::Object(key) => {
-            let part = parts.get(&key)?;
-            match (&part.cluster, &part.pool) {
+            let owner = owners.get(&key)?;
+            match (&owner.cluster, &owner.pool) {
                 (Some(_), _) if SINGLE_OBJECT_RULES.contains(&entry.rule) => {
                     Some(Address::Object(key))
                 }
@@ -455,7 +455,7 @@ fn extend_to_fixed_point(
 }
 
 /// Returns the object that a step acts on and the objects that it waits for.
-fn objects_of_step(step: &Step, parts: &ObjectOwners) -> BTreeSet<ObjectKey> {
+fn objects_of_step(step: &Step, owners: &ObjectOwners) -> BTreeSet<ObjectKey> {
     let mut found: BTreeSet<ObjectKey> = step.action.object().into_iter().cloned().collect();
     match &step.until {
         Until::Accepted | Until::Elapsed { .. } => {}
@@ -473,23 +473,23 @@ fn objects_of_step(step: &Step, parts: &ObjectOwners) -> BTreeSet<ObjectKey> {
             found.insert(object.clone());
         }
         Until::Released { claim, volume } => found.extend([claim.clone(), volume.clone()]),
-        Until::MemberRemoved { address, .. } => found.extend(sets_of([address], parts)),
-        Until::Joined { addresses, .. } => found.extend(sets_of(addresses, parts)),
+        Until::MemberRemoved { address, .. } => found.extend(sets_of([address], owners)),
+        Until::Joined { addresses, .. } => found.extend(sets_of(addresses, owners)),
         // A statement that concerns no member already has the StatefulSet as its object.
-        Until::Database { fact, .. } => found.extend(sets_of(fact.members(), parts)),
+        Until::Database { fact, .. } => found.extend(sets_of(fact.members(), owners)),
     }
     found
 }
 
 fn sets_of<'a>(
     addresses: impl IntoIterator<Item = &'a String>,
-    parts: &ObjectOwners,
+    owners: &ObjectOwners,
 ) -> BTreeSet<ObjectKey> {
     let names: BTreeSet<&str> = addresses
         .into_iter()
         .filter_map(|address| Some(names::split_address(address)?.0))
         .collect();
-    let sets = parts.keys().filter(|key| key.kind == Kind::StatefulSet);
+    let sets = owners.keys().filter(|key| key.kind == Kind::StatefulSet);
     sets.filter(|key| names.contains(key.name.as_str())).cloned().collect()
 }
 
@@ -535,14 +535,14 @@ fn is_performed(steps: &BTreeMap<StepId, Step>, key: &ObjectKey, change: &Change
 }
 
 /// Suggests replacements for a mistyped address: the closest valid address, or else the first few addresses in the stack.
-fn near(typed: &str, parts: &ObjectOwners) -> Vec<String> {
+fn near(typed: &str, owners: &ObjectOwners) -> Vec<String> {
     let mut all: BTreeSet<Address> = BTreeSet::new();
-    for (key, part) in parts {
-        if let Some(cluster) = &part.cluster {
-            let pool = part.pool.iter().map(|pool| ResourceAddress::pool(cluster, pool));
-            let parts = [ResourceAddress::cluster(cluster)].into_iter().chain(pool);
-            all.extend(parts.map(Address::ObjectOwner));
-        } else if let Some(tier) = &part.tier {
+    for (key, owner) in owners {
+        if let Some(cluster) = &owner.cluster {
+            let pool = owner.pool.iter().map(|pool| ResourceAddress::pool(cluster, pool));
+            let resources = [ResourceAddress::cluster(cluster)].into_iter().chain(pool);
+            all.extend(resources.map(Address::ObjectOwner));
+        } else if let Some(tier) = &owner.tier {
             all.insert(Address::ObjectOwner(ResourceAddress::tier(tier)));
         }
         all.insert(Address::Object(key.clone()));

@@ -60,7 +60,7 @@ fn problem(
     };
     let fix = match supplied {
         None => "An apply renews the certificates.".to_owned(),
-        Some(it) if it.expiry > expiry => {
+        Some(renewed) if renewed.expiry > expiry => {
             format!("An apply loads the renewed certificate from {secret}.")
         }
         Some(_) => format!("Renew the certificate in {secret}, then apply."),

@@ -158,15 +158,14 @@ fn lock(stack: &Stack, observed: &Observed) -> Option<StackLock> {
 }
 
 /// Formats the `status` lines about a database's quorum members, query nodes, leaders per node and operations in progress.
-fn topology_lines(topology: &Topology, words: &EngineTerms) -> String {
+fn topology_lines(topology: &Topology, terms: &EngineTerms) -> String {
     let voters = topology.voters.iter();
     let voters: Vec<String> =
         voters.map(|(address, voter)| format!("{} is {}", host(address), voter.status)).collect();
-    let queriers: Vec<&str> =
-        topology.compute_members.iter().map(|address| host(address)).collect();
+    let compute: Vec<&str> = topology.compute_members.iter().map(|address| host(address)).collect();
     let all = [
-        (words.voter, voters.join("; ")),
-        (words.compute_member.unwrap_or_default(), queriers.join(", ")),
+        (terms.voter, voters.join("; ")),
+        (terms.compute_member.unwrap_or_default(), compute.join(", ")),
     ];
     let roles = all.into_iter().filter(|(_, names)| !names.is_empty());
     let roles = roles.map(|(what, names)| format!("{}s: {names}", capitalized(what)));
@@ -178,18 +177,18 @@ fn topology_lines(topology: &Topology, words: &EngineTerms) -> String {
     let lines = roles
         .chain(
             LeaderCounts::from_topology(topology)
-                .map(|counts| leaders::line(&counts, &capitalized(words.id_prefix))),
+                .map(|counts| leaders::line(&counts, &capitalized(terms.id_prefix))),
         )
         .chain(topology.busy_reason().map(|why| format!("Not stable: {why}{more}")));
     lines.map(|line| wrap(&escape_untrusted(&line), "  ", "    ") + "\n").collect()
 }
 
 /// Formats warnings about replica groups that have all replicas on one Kubernetes node or all replicas in one zone.
-fn colocated(counts: colocation::ColocatedGroups, words: &EngineTerms) -> String {
+fn colocated(counts: colocation::ColocatedGroups, terms: &EngineTerms) -> String {
     let places =
         [(counts.on_one_node, "on one Kubernetes node"), (counts.in_one_zone, "in one zone")];
     let lines = places.into_iter().filter(|(groups, _)| *groups > 0).map(|(groups, place)| {
-        let (groups, have) = (count(groups, words.group), if groups == 1 { "has" } else { "have" });
+        let (groups, have) = (count(groups, terms.group), if groups == 1 { "has" } else { "have" });
         format!("Warning: risk of downtime or data loss. {groups} {have} all replicas {place}.")
     });
     lines.map(|line| wrap(&line, "  ", "    ") + "\n").collect()
@@ -282,16 +281,19 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
             })
             .collect();
         let health = health(desired, cluster.desired, observed);
-        let deployment = Deployment::observe(observed, &cluster.database);
+        let tolerance = Deployment::observe(observed, &cluster.database)
+            .map(|deployment| tolerance::json(&deployment, cluster.declared.spread));
         (
             cluster.address.name().to_owned(),
             json!({
-                "members": members, "database": observed.databases.get(cluster.name), "id_on_record": observed.stored_cluster_id(cluster.name),
+                "members": members,
+                "database": observed.databases.get(cluster.name),
+                "id_on_record": observed.stored_cluster_id(cluster.name),
                 "replication": replication::json(health.lag.as_ref()),
                 "shutdown": shutdown(cluster, observed),
                 "unclean_stops": health.unclean_stops,
                 "pending_restart": health.pending_restart,
-                "failure_tolerance": deployment.map(|deployment| tolerance::json(&deployment, cluster.declared.spread)),
+                "failure_tolerance": tolerance,
             }),
         )
     });

@@ -37,15 +37,26 @@ pub fn text(status: &UnattendedStatus, invocation: &Invocation) -> String {
 
 pub fn json(status: &UnattendedStatus, invocation: &Invocation) -> Value {
     let attention = status.attention().map(|cause| {
-        json!({ "message": invocation.expand_commands(&cause.message), "since": format_time(cause.since), "notified": cause.is_notified })
+        json!({
+            "message": invocation.expand_commands(&cause.message),
+            "since": format_time(cause.since),
+            "notified": cause.is_notified,
+        })
     });
     let scheduled = status
         .scheduled
         .iter()
         .map(|(work, name, at)| json!({ "work": work, "backup": name, "at": format_time(*at) }));
     json!({
-        "paused": status.control.pause.as_ref().map(|pause| json!({ "by": pause.actor, "since": format_time(pause.since), "reason": pause.reason })),
-        "last_run": status.control.heartbeat.as_ref().map(|heartbeat| json!({ "at": format_time(heartbeat.at), "summary": invocation.expand_commands(&heartbeat.summary) })),
+        "paused": status.control.pause.as_ref().map(|pause| json!({
+            "by": pause.actor,
+            "since": format_time(pause.since),
+            "reason": pause.reason,
+        })),
+        "last_run": status.control.heartbeat.as_ref().map(|heartbeat| json!({
+            "at": format_time(heartbeat.at),
+            "summary": invocation.expand_commands(&heartbeat.summary),
+        })),
         "next_run": status.next_run.map(format_time),
         "scheduled": Vec::from_iter(scheduled),
         "attention": Vec::from_iter(attention),
