@@ -73,11 +73,14 @@ impl ReconcileEvent<'_> {
     /// Returns the refusals, the failed steps or the definitions missing after a restore that the event reports.
     pub fn problems(&self) -> Vec<String> {
         match self {
-            Self::Planned(plan) => {
-                plan.refusals.iter().map(|it| format!("{}; {}", it.reason, it.help)).collect()
-            }
+            Self::Planned(plan) => plan
+                .refusals
+                .iter()
+                .map(|refusal| format!("{}; {}", refusal.reason, refusal.help))
+                .collect(),
             Self::Applied { plan, outcome, .. } => {
-                let missing = outcome.outputs.values().flat_map(drill::not_restored);
+                let missing =
+                    drill::restored_backups(outcome).flat_map(|backup| backup.not_restored);
                 let missing = missing
                     .map(|why| format!("not restored: {}", crate::wording::escape_untrusted(why)));
                 outcome.reasons(plan).into_iter().chain(missing).collect()
@@ -255,8 +258,9 @@ impl Reconciler<'_> {
                     stop,
                     supervisor,
                 };
-                let (last, outcome) =
-                    apply.run(on_step, on_lock, |it| on_event(ReconcileEvent::Replan(it))).await;
+                let (last, outcome) = apply
+                    .run(on_step, on_lock, |event| on_event(ReconcileEvent::Replan(event)))
+                    .await;
                 (Cow::Owned(last), outcome)
             }
             None => {
@@ -285,7 +289,9 @@ impl Reconciler<'_> {
         } else {
             ReconcileEnd::Halted(Box::new(outcome))
         };
-        if let Err(why) = supervisor.end(&end, &detail).await {
+        if let Some(journal) = &supervisor.journal
+            && let Err(why) = journal.end(&end, &detail).await
+        {
             on_event(ReconcileEvent::NotRecorded(&why));
         }
         end

@@ -9,6 +9,7 @@ use db_engine::drivers::driver;
 
 use super::journal::RunJournal;
 use super::{ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits};
+use crate::apply::ApplyOutcome;
 use crate::backup::task::BackupResult;
 use crate::backup::{cache, scratch};
 use crate::inventory::history::CommandKind;
@@ -108,7 +109,8 @@ impl Reconciler<'_> {
             end => return Ok(end),
         }
         let survey = survey::observe(self.world, stack, |_| ()).await.map_err(PlanError::from)?;
-        let mut ids = cache::read(stack, &survey.observed, backup).into_iter().map(|it| it.id);
+        let mut ids =
+            cache::read(stack, &survey.observed, backup).into_iter().map(|backup| backup.id);
         let id = ids.rfind(|id| drill.id.as_ref().is_none_or(|wanted| wanted == id));
         let id = id.ok_or_else(|| DrillError::NoBackup(drill.id.clone()))?;
         let copy = |cluster: &Cluster| {
@@ -132,11 +134,14 @@ impl Reconciler<'_> {
                     started.set(started.get().or(Some(self.world.elapsed())))
                 }
                 ReconcileEvent::Applied { outcome, .. } => {
-                    let id = outcome.outputs.values().find_map(restored_id);
                     let took =
                         self.world.elapsed().saturating_sub(started.get().unwrap_or_default());
-                    id.into_iter()
-                        .for_each(|id| drop(restored.replace(Some((id, took.as_secs())))));
+                    // A backup whose users or privileges did not come back is not verified.
+                    if let Some(backup) =
+                        restored_backups(outcome).find(|backup| backup.not_restored.is_empty())
+                    {
+                        restored.replace(Some((backup.id.to_owned(), took.as_secs())));
+                    }
                 }
                 _ => {}
             }
@@ -177,7 +182,7 @@ impl Reconciler<'_> {
             }
             return Ok([end, removed]
                 .into_iter()
-                .find(|it| *it != ReconcileEnd::Complete)
+                .find(|end| *end != ReconcileEnd::Complete)
                 .unwrap_or(ReconcileEnd::Refused));
         };
         on_part("Checking the repository, and recording the result.");
@@ -246,50 +251,50 @@ impl DrillParts<'_> {
     }
 }
 
-/// The definitions that a restore has not brought back.
-pub(super) fn not_restored(output: &StepOutput) -> &[String] {
-    match output {
-        StepOutput::Backup(result)
-            if let BackupResult::Restored { not_restored, .. } = &**result =>
-        {
-            not_restored
-        }
-        _ => &[],
-    }
+pub(super) struct RestoredBackup<'a> {
+    id: &'a str,
+    /// The definitions that the restore has not brought back.
+    pub(super) not_restored: &'a [String],
 }
 
-fn restored_id(output: &StepOutput) -> Option<String> {
-    let StepOutput::Backup(result) = output else { return None };
-    let BackupResult::Restored { backup, not_restored, .. } = &**result else { return None };
-    // A backup whose users or privileges did not come back is not verified.
-    not_restored.is_empty().then(|| backup.id.clone())
+/// Returns the backups that an apply has restored.
+pub(super) fn restored_backups(outcome: &ApplyOutcome) -> impl Iterator<Item = RestoredBackup<'_>> {
+    outcome.outputs.values().filter_map(|output| {
+        let StepOutput::Backup(result) = output else { return None };
+        let BackupResult::Restored { backup, not_restored, .. } = &**result else { return None };
+        Some(RestoredBackup { id: &backup.id, not_restored })
+    })
 }
 
 /// Returns a cluster with the image and the pool sizes that it has now. If it does not exist, the declared values apply.
 fn as_running(declared: &Cluster, StackSurvey { stack, observed, .. }: &StackSurvey) -> Cluster {
     let mut cluster = declared.clone();
-    let Some(original) =
-        stack.clusters.values().find(|it| stack.cluster_address(&it.name).name() == declared.name)
+    let Some(original) = stack
+        .clusters
+        .values()
+        .find(|cluster| stack.cluster_address(&cluster.name).name() == declared.name)
     else {
         return cluster;
     };
-    let state = observed.inventory.as_ref().and_then(|it| it.clusters.get(&original.name));
-    if let Some(state) = state.filter(|it| !it.version.is_empty() && it.version != declared.version)
+    let state =
+        observed.inventory.as_ref().and_then(|inventory| inventory.clusters.get(&original.name));
+    if let Some(state) =
+        state.filter(|state| !state.version.is_empty() && state.version != declared.version)
     {
         driver(cluster.engine).normalize_version(&state.version).clone_into(&mut cluster.version);
         // A tag of the stack's own would select the new version.
         let image = observed
             .sets_of(&original.name)
             .find_map(|(_, set)| set.as_set().template().main_container()?.image());
-        cluster.image.tag = cluster
-            .image
-            .tag
-            .and(image.and_then(|it| Some(it.rsplit('/').next()?.split_once(':')?.1.to_owned())));
+        cluster.image.tag = cluster.image.tag.and(
+            image.and_then(|image| Some(image.rsplit('/').next()?.split_once(':')?.1.to_owned())),
+        );
     }
     for name in original.pools.keys() {
         let live = observed.objects.get(&stack.stateful_set(&original.name, name));
-        let replicas =
-            live.and_then(|it| u32::try_from(it.as_set().replicas()?).ok()).filter(|it| *it > 0);
+        let replicas = live
+            .and_then(|live| u32::try_from(live.as_set().replicas()?).ok())
+            .filter(|replicas| *replicas > 0);
         if let Some((pool, replicas)) =
             cluster.pools.get_mut(stack.pool_address(&original.name, name).name()).zip(replicas)
         {

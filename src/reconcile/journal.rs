@@ -68,7 +68,7 @@ impl<'a> RunJournal<'a> {
         }
         self.began.set(Some(self.records.world.elapsed()));
         self.entry.borrow_mut().started = self.records.world.now();
-        drop(self.save().await);
+        let _ = self.save().await;
     }
 
     /// Records the result. Does nothing if the run never began.
@@ -80,8 +80,10 @@ impl<'a> RunJournal<'a> {
             ReconcileEnd::Interrupted | ReconcileEnd::Declined => {
                 (RunResult::Interrupted, "RunInterrupted")
             }
-            ReconcileEnd::Halted(it) if it.has_timed_out() => (RunResult::TimedOut, "RunTimedOut"),
-            ReconcileEnd::Halted(it) if it.is_only_postponed() => {
+            ReconcileEnd::Halted(outcome) if outcome.has_timed_out() => {
+                (RunResult::TimedOut, "RunTimedOut")
+            }
+            ReconcileEnd::Halted(outcome) if outcome.is_only_postponed() => {
                 (RunResult::Postponed, "RunPostponed")
             }
             ReconcileEnd::Postponed(_) => (RunResult::Postponed, "RunPostponed"),
@@ -89,16 +91,16 @@ impl<'a> RunJournal<'a> {
                 (RunResult::Failed, "RunFailed")
             }
         };
-        self.entry.replace_with(|it| RunEntry {
+        self.entry.replace_with(|entry| RunEntry {
             result,
             seconds: Some(took),
             detail: detail.to_owned(),
-            ..std::mem::take(it)
+            ..std::mem::take(entry)
         });
         let saved = self.save().await;
         let message = {
             let RunEntry { actor, command, repair, steps, .. } = &*self.entry.borrow();
-            let what = repair.map_or_else(String::new, |it| format!(" ({it})"));
+            let what = repair.map_or_else(String::new, |repair| format!(" ({repair})"));
             let size =
                 if *steps == 0 { String::new() } else { format!(", {}", count(*steps, "step")) };
             format!(

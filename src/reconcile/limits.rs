@@ -29,7 +29,7 @@ impl RunLimits {
 
     /// Returns the result of a plan that must not start at `now`.
     pub(super) fn check(&self, plan: &Plan, now: i64) -> Option<ReconcileEnd> {
-        let unapproved = self.policy.iter().flat_map(|it| it.unapproved(plan));
+        let unapproved = self.policy.iter().flat_map(|policy| policy.unapproved(plan));
         let unapproved: Vec<_> = unapproved.cloned().collect();
         if !unapproved.is_empty() {
             return Some(ReconcileEnd::NotAllowed(unapproved));
@@ -45,7 +45,7 @@ impl RunLimits {
 pub(super) struct RunSupervisor<'a> {
     world: &'a dyn World,
     gate: Option<RefCell<WindowGate<'a>>>,
-    journal: Option<RunJournal<'a>>,
+    pub(super) journal: Option<RunJournal<'a>>,
 }
 
 impl<'a> RunSupervisor<'a> {
@@ -53,7 +53,7 @@ impl<'a> RunSupervisor<'a> {
         let Reconciler { world, limits, .. } = *reconciler;
         Self {
             world,
-            gate: limits.window.as_ref().map(|it| RefCell::new(WindowGate::new(it))),
+            gate: limits.window.as_ref().map(|window| RefCell::new(WindowGate::new(window))),
             journal: RunJournal::for_plan(reconciler, plan),
         }
     }
@@ -61,13 +61,6 @@ impl<'a> RunSupervisor<'a> {
     pub(super) fn observe(&self, plan: &Plan, event: &StepEvent) {
         if let (Some(gate), StepEventKind::Done { took }) = (&self.gate, &event.kind) {
             gate.borrow_mut().learn(&plan.steps[&event.step], took.as_secs());
-        }
-    }
-
-    pub(super) async fn end(&self, end: &ReconcileEnd, detail: &str) -> Result<(), String> {
-        match &self.journal {
-            Some(journal) => journal.end(end, detail).await,
-            None => Ok(()),
         }
     }
 }

@@ -29,7 +29,20 @@ use crate::world::records::StackRecords;
 /// Delivers a message to the people on call.
 #[async_trait::async_trait(?Send)]
 pub trait Notifier {
-    async fn send(&self, message: &Value) -> Result<(), String>;
+    async fn send(&self, message: &Value) -> Result<(), NotifyError>;
+}
+
+/// Why a message was not delivered. The webhook's URL is a secret, so no variant contains it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotifyError {
+    #[error("the Secret's key `url` is not a URL: {0}")]
+    InvalidUrl(String),
+    /// The request failed before the server responded.
+    #[error("{0}")]
+    Request(String),
+    /// Holds the HTTP status of the response.
+    #[error("the server responded with {0}")]
+    Rejected(String),
 }
 
 #[derive(Clone, Copy)]
@@ -96,7 +109,7 @@ impl UnattendedRun<'_> {
         let mut notes = RunNotes::default();
         let checked = match self.installation(&cron_job) {
             Ok(installation) => self.work(&installation, &mut notes).await,
-            Err(why) => Err(Skip::Failed(why)),
+            Err(skip) => Err(skip),
         };
         match &checked {
             Ok(situation) => notes.findings.extend(findings::remaining(situation)),
@@ -105,16 +118,18 @@ impl UnattendedRun<'_> {
                 notes.sentences.push("The run failed.".to_owned());
                 notes
                     .findings
-                    .add(Cause::passing("failure", format!("An unattended run failed: {why}.")));
+                    .add(Cause::transient("failure", format!("An unattended run failed: {why}.")));
             }
         }
-        self.finish(&checked, notes).await.map_err(UnattendedError::Records)
+        self.finish(&checked, notes).await
     }
 
-    fn installation(&self, cron_job: &LiveObject) -> Result<Installation, String> {
-        let stack = Stack { target: self.target.clone(), ..stored_stack(cron_job)? };
+    fn installation(&self, cron_job: &LiveObject) -> Result<Installation, Skip> {
+        let stored = stored_stack(cron_job).map_err(Skip::Failed)?;
+        let stack = Stack { target: self.target.clone(), ..stored };
         if (stack.name.as_str(), stack.namespace.as_str()) != (self.stack, self.namespace) {
-            return Err("the CronJob was copied from another stack or namespace".to_owned());
+            let why = "the CronJob was copied from another stack or namespace";
+            return Err(Skip::Failed(why.to_owned()));
         }
         Ok(Installation {
             settings: stack.unattended.clone().unwrap_or_default(),
@@ -162,7 +177,7 @@ impl UnattendedRun<'_> {
         &self,
         checked: &Result<Situation, Skip>,
         notes: RunNotes,
-    ) -> Result<UnattendedReport, String> {
+    ) -> Result<UnattendedReport, UnattendedError> {
         let (records, now) = (self.records(), self.reconciler.world.now());
         let summary = match (&notes.sentences[..], notes.findings.is_empty()) {
             ([], true) => "Nothing to do.".to_owned(),
@@ -170,7 +185,8 @@ impl UnattendedRun<'_> {
             (sentences, _) => sentences.join(" "),
         };
         let beat = |control: &mut Control| {
-            let mut checked_after = control.heartbeat.as_ref().map_or(0, |it| it.checked_after);
+            let mut checked_after =
+                control.heartbeat.as_ref().map_or(0, |heartbeat| heartbeat.checked_after);
             if let Ok(situation) = checked {
                 situation.remember(control);
                 checked_after = situation.history.last_id();
@@ -181,16 +197,21 @@ impl UnattendedRun<'_> {
             control.clone()
         };
         let control =
-            records.update(beat).await?.ok_or("the stack has no state. Run `tsinfra apply`")?;
+            records.update(beat).await.map_err(UnattendedError::Records)?.ok_or_else(|| {
+                UnattendedError::Records("the stack has no state. Run `tsinfra apply`".to_owned())
+            })?;
         let control = self.announce(control, now).await?;
-        let active = control.attention.into_values().filter(|it| it.is_active);
-        Ok(UnattendedReport { summary, attention: active.map(|it| it.message).collect() })
+        let active = control.attention.into_values().filter(|cause| cause.is_active);
+        Ok(UnattendedReport { summary, attention: active.map(|cause| cause.message).collect() })
     }
 
     /// Emits one Event and sends one message for each confirmed cause. A message that fails is sent again by the next run.
-    async fn announce(&self, mut control: Control, now: i64) -> Result<Control, String> {
-        let causes =
-            control.attention.clone().into_iter().filter(|(_, it)| it.is_active && it.is_confirmed);
+    async fn announce(&self, mut control: Control, now: i64) -> Result<Control, UnattendedError> {
+        let causes = control
+            .attention
+            .clone()
+            .into_iter()
+            .filter(|(_, cause)| cause.is_active && cause.is_confirmed);
         for (key, cause) in causes {
             if !cause.has_event {
                 self.records().emit(true, "NeedsAttention", &cause.message).await;
@@ -202,17 +223,17 @@ impl UnattendedRun<'_> {
             };
             let mark = |control: &mut Control| {
                 let is_notified = cause.is_notified || sent == Some(Ok(()));
-                control
-                    .attention
-                    .entry(key.clone())
-                    .and_modify(|it| (it.has_event, it.is_notified) = (true, is_notified));
+                control.attention.entry(key.clone()).and_modify(|stored| {
+                    (stored.has_event, stored.is_notified) = (true, is_notified)
+                });
                 if let Some(Err(why)) = &sent {
-                    Cause::passing("webhook", format!("The webhook failed: {why}."))
+                    Cause::transient("webhook", format!("The webhook failed: {why}."))
                         .store(control, now, false);
                 }
                 control.clone()
             };
-            control = self.records().update(mark).await?.unwrap_or(control);
+            let marked = self.records().update(mark).await.map_err(UnattendedError::Records)?;
+            control = marked.unwrap_or(control);
         }
         Ok(control)
     }

@@ -27,10 +27,10 @@ use crate::desired::naming::{Renames, renames};
 use crate::desired::{
     Desired, members, scope, {self},
 };
+use crate::model::Model;
 use crate::planner::facts::databases::regions;
 use crate::planner::facts::objects::{field_managers, parts};
 use crate::planner::input::{PlanInput, Previewed};
-use crate::planner::model::Model;
 use crate::planner::rules::membership::capacity;
 use crate::planner::{
     state, {self},
@@ -82,6 +82,12 @@ pub struct StackSurvey {
     pub observed: Observed,
 }
 
+impl StackSurvey {
+    pub fn model(&self) -> Model<'_> {
+        Model::new(&self.stack, &self.desired, &self.observed)
+    }
+}
+
 /// Reads a stack's live objects and databases, plus whatever `extend_scope` adds. If the first read reveals renames or custom
 /// object names, the stack is read again under those names.
 pub async fn observe(
@@ -104,7 +110,7 @@ pub async fn observe(
     if !naming.current.is_empty() || !stack.names.is_conventional() {
         observed = read(&stack).await?;
     }
-    observed.inherited_names = Some(stack.names.clone()).filter(|it| it != observed.names());
+    observed.inherited_names = Some(stack.names.clone()).filter(|names| names != observed.names());
     if !stack.backups.is_empty() {
         observed.time = tsinfra_model::backup::unix_seconds(&world.timestamp());
     }
@@ -168,11 +174,11 @@ pub async fn observe_for_plan(
 fn unverified_logins(survey: &StackSurvey) -> Vec<DatabaseScope> {
     let StackSurvey { stack, desired, observed, .. } = survey;
     let stores = |cluster: &str| {
-        let pools = desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
+        let pools = desired.clusters.get(cluster).into_iter().flat_map(|cluster| &cluster.pools);
         let has_claim = |set: &ObjectKey| observed.claims_of(set).next().is_some();
         observed.stored_cluster_id(cluster).is_some()
-            || pools.into_iter().any(|it| {
-                observed.objects.contains_key(&it.stateful_set) || has_claim(&it.stateful_set)
+            || pools.into_iter().any(|pool| {
+                observed.objects.contains_key(&pool.stateful_set) || has_claim(&pool.stateful_set)
             })
     };
     let is_new = |scope: &DatabaseScope| match observed.databases.get(&scope.cluster) {
@@ -191,12 +197,13 @@ pub fn replica_map_queries(
 ) -> Vec<(DatabaseScope, Topology)> {
     let StackSurvey { stack, desired, observed, .. } = survey;
     let needed = regions::clusters_needing_replica_map(stack, operation, desired, observed);
-    let databases = members::databases(stack).into_iter().filter(|it| needed.contains(&it.cluster));
+    let databases =
+        members::databases(stack).into_iter().filter(|scope| needed.contains(&scope.cluster));
     // A plan has no use for the locations of replicas that only the database can move.
-    let databases = databases.filter(|it| driver(it.engine).info().can_move_groups);
-    let reachable = databases.filter_map(|scope| match observed.databases.get(&scope.cluster) {
-        Some(DatabaseView::Available(topology)) => Some((scope, topology.clone())),
-        _ => None,
+    let databases = databases.filter(|scope| driver(scope.engine).info().can_move_groups);
+    let reachable = databases.filter_map(|scope| {
+        let topology = observed.topology(&scope.cluster)?.clone();
+        Some((scope, topology))
     });
     reachable.collect()
 }
@@ -260,13 +267,10 @@ pub async fn plan_selection(
 
 /// The membership of each database that responded.
 fn memberships(observed: &Observed) -> BTreeMap<String, MembershipSnapshot> {
-    let seen = observed.databases.iter().filter_map(|(cluster, view)| match view {
-        DatabaseView::Available(topology) => {
-            Some((cluster.clone(), MembershipSnapshot::from_topology(topology)))
-        }
-        DatabaseView::Absent | DatabaseView::Unreachable { .. } => None,
-    });
-    seen.collect()
+    let snapshot = |cluster: &String| {
+        Some((cluster.clone(), MembershipSnapshot::from_topology(observed.topology(cluster)?)))
+    };
+    observed.databases.keys().filter_map(snapshot).collect()
 }
 
 /// The stack's connection settings, as stored in a plan.
@@ -309,7 +313,7 @@ async fn observe_and_dry_run(
             break;
         }
     }
-    match seen.changed.iter().find(|(draft, _)| draft.uid.is_some()) {
+    match seen.changed.iter().find(|(candidate, _)| candidate.uid.is_some()) {
         Some((DryRunRequest { object, .. }, why)) => {
             Err(ReadError { operation: format!("dry run of {object}"), cause: why.clone() })
         }
@@ -323,29 +327,30 @@ async fn observe_and_dry_run_once(
     consents: &BTreeSet<String>,
 ) -> Result<DryRunSurvey, ReadError> {
     let survey = observe_for_plan(world, request.stack, &request.operation).await?;
-    let drafts = planner::dry_run_requests(
+    let candidates = planner::dry_run_requests(
         &survey.stack,
         &survey.desired,
         &survey.observed,
         request.operation.purpose(),
     );
-    let dry_runs = drafts.into_iter().map(|draft| {
-        let consented = consents.contains(&draft.object.to_string());
-        let restorers = survey.observed.objects.get(&draft.object).and_then(|it| it.restorers());
+    let dry_runs = candidates.into_iter().map(|candidate| {
+        let consented = consents.contains(&candidate.object.to_string());
+        let restorers =
+            survey.observed.objects.get(&candidate.object).and_then(|live| live.restorers());
         async move {
             let previewed =
-                dry_run(world, &draft, consented, restorers.unwrap_or_default()).await?;
-            Ok::<_, ReadError>((draft, previewed))
+                dry_run(world, &candidate, consented, restorers.unwrap_or_default()).await?;
+            Ok::<_, ReadError>((candidate, previewed))
         }
     });
     let mut responses = stream::iter(dry_runs).buffer_unordered(CONCURRENT_DRY_RUNS_MAX);
     let (mut previews, mut changed) = (BTreeMap::new(), Vec::new());
     while let Some(response) = responses.next().await {
-        let (draft, previewed) = response?;
+        let (candidate, previewed) = response?;
         if let Preview::Stale(why) = &previewed.result {
-            changed.push((draft.clone(), why.clone()));
+            changed.push((candidate.clone(), why.clone()));
         }
-        previews.insert(draft.object, previewed);
+        previews.insert(candidate.object, previewed);
     }
     drop(responses);
     changed.sort_by(|(one, _), (other, _)| one.object.cmp(&other.object));
@@ -355,17 +360,17 @@ async fn observe_and_dry_run_once(
 /// Dry-runs a server-side apply. If fields conflict and tsinfra may take them over from their managers, retries with `force`.
 async fn dry_run(
     world: &dyn World,
-    draft: &DryRunRequest,
+    request: &DryRunRequest,
     consented: bool,
     restorers: BTreeSet<&str>,
 ) -> Result<Previewed, ReadError> {
-    let mut response = world.preview(draft).await?;
+    let mut response = world.preview(request).await?;
     let mut conflicts = Vec::new();
     if let Preview::Conflict(contested) = &response.preview {
         conflicts.clone_from(contested);
         conflicts.retain(|(manager, _)| !restorers.contains(manager.as_str()));
         if field_managers::can_take_over(&conflicts, consented) {
-            response = world.preview(&DryRunRequest { force: true, ..draft.clone() }).await?;
+            response = world.preview(&DryRunRequest { force: true, ..request.clone() }).await?;
         }
     }
     Ok(Previewed { conflicts, result: response.preview, warnings: response.warnings })

@@ -12,12 +12,11 @@ use crate::backup::format_time;
 use crate::inventory::control::{Attention, Control};
 use crate::inventory::history::RunResult;
 use crate::k8s::fields::hex;
-use crate::k8s::object::{Kind, ObjectKey};
+use crate::model::cluster::ClusterModel;
 use crate::plan::Plan;
 use crate::plan::invocation::Invocation;
 use crate::plan::step::StepId;
 use crate::stack::Repair;
-use crate::survey::StackSurvey;
 use crate::wording::{count, escape_untrusted, truncate};
 
 /// How long a cause or a repair must be absent before it counts as resolved, in seconds. Until then, a cause that returns is not
@@ -39,13 +38,13 @@ pub(super) struct Cause {
 
 impl Cause {
     /// A cause that may resolve automatically. It is announced only if the next run finds it too.
-    pub(super) fn passing(key: &str, message: String) -> Self {
+    pub(super) fn transient(key: &str, message: String) -> Self {
         let message = escape_untrusted(&truncate(&message, MESSAGE_CHARS_MAX));
         Self { key: truncate(key, 200).into_owned(), message, is_lasting: false }
     }
 
     pub(super) fn lasting(key: &str, message: String) -> Self {
-        Self { is_lasting: true, ..Self::passing(key, message) }
+        Self { is_lasting: true, ..Self::transient(key, message) }
     }
 
     pub(super) fn store(&self, control: &mut Control, now: i64, is_confirmed: bool) {
@@ -61,7 +60,7 @@ impl Cause {
             ..*known
         };
         // A stopped repair stays stopped while it is needed.
-        control.attempts.entry(self.key.clone()).and_modify(|it| it.last_needed = now);
+        control.attempts.entry(self.key.clone()).and_modify(|attempts| attempts.last_needed = now);
     }
 }
 
@@ -89,15 +88,16 @@ impl Causes {
             known.is_active &= self.0.contains_key(key);
         }
         for cause in self.0.values() {
-            let is_repeated = control.attention.get(&cause.key).is_some_and(|it| it.is_active);
+            let is_repeated =
+                control.attention.get(&cause.key).is_some_and(|known| known.is_active);
             cause.store(control, now, cause.is_lasting || is_repeated);
         }
         if skip.is_none() {
             // With a long interval, the quiet period must still include one check.
-            let previous = control.heartbeat.as_ref().map_or(now, |it| it.at);
+            let previous = control.heartbeat.as_ref().map_or(now, |heartbeat| heartbeat.at);
             let is_recent = |at: i64| at >= previous.min(now - QUIET_SECONDS);
-            control.attention.retain(|_, it| is_recent(it.last_seen));
-            control.attempts.retain(|_, it| is_recent(it.last_needed));
+            control.attention.retain(|_, cause| is_recent(cause.last_seen));
+            control.attempts.retain(|_, attempts| is_recent(attempts.last_needed));
         }
     }
 }
@@ -124,23 +124,31 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
     let advice = advice::next(survey, Some(plan), &Invocation::default(), &format_time(*now));
     let is_covered =
         |command: &str| ["tsinfra apply STACK", "tsinfra plan STACK"].contains(&command);
-    let is_healthy =
-        survey.desired.clusters.values().all(|it| members::is_in_sync(survey, it).is_some());
+    let model = survey.model();
+    let is_healthy = model
+        .clusters
+        .iter()
+        .all(|cluster| members::is_in_sync(&survey.observed, cluster).is_some());
     // The plan's steps are already reported, or are waiting for the window.
     let has_steps = plan.steps.values().any(|step| !step.is_passive());
-    if let Some(advice) = advice.filter(|it| !(is_healthy && has_steps && is_covered(&it.command)))
+    if let Some(advice) =
+        advice.filter(|advice| !(is_healthy && has_steps && is_covered(&advice.command)))
     {
         // A duration in the text changes with every run.
         let text = advice
             .why
             .split(' ')
-            .filter(|it| !it.starts_with(|first: char| first.is_ascii_digit()));
+            .filter(|word| !word.starts_with(|first: char| first.is_ascii_digit()));
         let key = format!("status {}", digest(text.chain([advice.command.as_str()])));
         let run = if advice.why.ends_with(':') { "" } else { " Run" };
-        causes.push(Cause::passing(&key, format!("{}{run} `{}`.", advice.why, advice.command)));
+        causes.push(Cause::transient(&key, format!("{}{run} `{}`.", advice.why, advice.command)));
     }
-    let known: String = causes.iter().map(|it| it.message.as_str()).collect();
-    causes.extend(outages(situation, &known));
+    let known: String = causes.iter().map(|cause| cause.message.as_str()).collect();
+    let running = model
+        .clusters
+        .iter()
+        .filter(|cluster| survey.observed.shutdown(&survey.stack.name, cluster.name).is_none());
+    causes.extend(running.filter_map(|cluster| outage(cluster, &known)));
     causes.extend(failed_schedules(situation));
     causes.extend(full_volumes(situation));
     causes
@@ -148,37 +156,34 @@ pub(super) fn remaining(situation: &Situation) -> Vec<Cause> {
 
 /// Reports the members that are down, unless `known` names the only one. The advice of `status` covers only the first problem of a
 /// stack, so it would hide a second failure.
-fn outages<'a>(situation: &'a Situation, known: &'a str) -> impl Iterator<Item = Cause> + 'a {
-    let StackSurvey { stack, desired, observed, .. } = &situation.survey;
-    let running =
-        desired.clusters.iter().filter(|(name, _)| observed.shutdown(&stack.name, name).is_none());
-    running.filter_map(move |(name, cluster)| {
-        // A member that the stack only declares is not down.
-        let mut down = members::down_names(observed, cluster);
-        down.retain(|it| {
-            observed.objects.contains_key(&ObjectKey::namespaced(Kind::Pod, &stack.namespace, it))
-        });
-        let key = format!("down {}", digest(down.iter().map(String::as_str)));
-        let message = format!(
-            "cluster.{name} has {} down: {}. Run `tsinfra status STACK`.",
-            count(down.len(), "member"),
-            down.join(", ")
-        );
-        (down.len() > 1 || down.first().is_some_and(|it| !known.contains(it)))
-            .then(|| Cause::passing(&key, message))
-    })
+fn outage(cluster: &ClusterModel<'_>, known: &str) -> Option<Cause> {
+    // A member that the stack only declares is not down.
+    let existing = members::down(cluster).into_iter().filter(|member| member.pod.is_some());
+    let down: Vec<&str> = existing.map(|member| member.key.name.as_str()).collect();
+    let key = format!("down {}", digest(down.iter().copied()));
+    let message = format!(
+        "cluster.{} has {} down: {}. Run `tsinfra status STACK`.",
+        cluster.name,
+        count(down.len(), "member"),
+        down.join(", ")
+    );
+    (down.len() > 1 || down.first().is_some_and(|pod| !known.contains(pod)))
+        .then(|| Cause::transient(&key, message))
 }
 
 /// Reports a refused plan, or the steps that no allowed kind of work covers.
 fn waiting(situation: &Situation) -> Option<Cause> {
     let plan = &situation.plan;
     if let Some(refusal) = plan.refusals.first() {
-        let key = format!("refused {}", digest(plan.refusals.iter().map(|it| it.address.as_str())));
+        let key = format!(
+            "refused {}",
+            digest(plan.refusals.iter().map(|refusal| refusal.address.as_str()))
+        );
         let message = format!(
             "The plan is refused for {}: {}. Run `tsinfra plan STACK`.",
             refusal.address, refusal.reason
         );
-        return Some(Cause::passing(&key, message));
+        return Some(Cause::transient(&key, message));
     }
     let steps = situation.policy(&Repair::ALL).unapproved(plan);
     let titles: Vec<&str> =
@@ -193,7 +198,7 @@ fn waiting(situation: &Situation) -> Option<Cause> {
         count(steps.len(), "step"),
         titles.join("; ")
     );
-    (!steps.is_empty()).then(|| Cause::passing(&steps_key("waiting", plan, steps), message))
+    (!steps.is_empty()).then(|| Cause::transient(&steps_key("waiting", plan, steps), message))
 }
 
 /// Reports each backup and drill whose attempts have all failed, until one succeeds.
@@ -204,13 +209,13 @@ fn failed_schedules(
         .stack
         .backups
         .keys()
-        .flat_map(|name| [Repair::Backup, Repair::Drill].map(|it| (it, name)));
+        .flat_map(|name| [Repair::Backup, Repair::Drill].map(|repair| (repair, name)));
     all.filter_map(|(repair, name)| {
         let key = Control::schedule_key(repair, name);
         let is_same = |command: &str| command == repair.as_str() || command.split(' ').take(2).eq(key.split(' '));
-        let runs = history.runs.iter().rev().filter(|it| is_same(&it.command));
-        let mut failed = runs.take_while(|it| it.result != RunResult::Complete).filter(|it| it.repair.is_some());
-        let last = failed.find(|it| control.last_done.get(&key).is_some_and(|at| *at >= it.started))?;
+        let runs = history.runs.iter().rev().filter(|run| is_same(&run.command));
+        let mut failed = runs.take_while(|run| run.result != RunResult::Complete).filter(|run| run.repair.is_some());
+        let last = failed.find(|run| control.last_done.get(&key).is_some_and(|at| *at >= run.started))?;
         let message = format!(
             "The scheduled {repair} of backup.{name} failed twice, and waits for its next scheduled time. Run {} {}: {}. To try \
              again now, run `tsinfra {repair} STACK {name}`.",
@@ -224,7 +229,7 @@ fn failed_schedules(
 
 /// Reports the volumes that have reached `max_size` and are filling up, and those that cannot be measured.
 fn full_volumes(situation: &Situation) -> impl Iterator<Item = Cause> {
-    members::expandable_claims(&situation.survey).filter_map(|claim| {
+    members::expandable_claims(&situation.survey).into_iter().filter_map(|claim| {
         let message = match situation.survey.observed.usage.get(claim.key)? {
             Err(why) => format!("The usage of {} is unknown: {why}.", claim.key),
             Ok(usage) if usage.percent() >= FULL_PERCENT && larger_size(situation, &claim).is_none() => format!(
@@ -235,6 +240,6 @@ fn full_volumes(situation: &Situation) -> impl Iterator<Item = Cause> {
             ),
             Ok(_) => return None,
         };
-        Some(Cause::passing(&format!("volume {}", claim.key.name), message))
+        Some(Cause::transient(&format!("volume {}", claim.key.name), message))
     })
 }

@@ -61,19 +61,20 @@ impl UnattendedRun<'_> {
         let (mut key, mut first_step) = (Control::schedule_key(repair, name), String::new());
         if repair != Repair::Drill {
             let plan = request.plan(world).await?;
-            if !is_ready(&plan, limits, (repair, world.now()), notes) {
+            if !is_ready(&plan, limits, repair, world.now(), notes) {
                 return Ok(false);
             }
             if name.is_empty() {
                 key = steps_key(repair.as_str(), &plan, plan.steps.keys());
-                first_step
-                    .extend(plan.steps.values().find(|it| !it.is_passive()).map(|it| &*it.title));
+                first_step.extend(
+                    plan.steps.values().find(|step| !step.is_passive()).map(|step| &*step.title),
+                );
             }
         }
-        let (control, _) = Situation::check_turn(self.records(), installation).await?;
-        let attempt = control.attempts.get(&key).map_or(0, |it| it.count) + 1;
+        let (control, _) = Situation::check_may_act(self.records(), installation).await?;
+        let attempt = control.attempts.get(&key).map_or(0, |attempts| attempts.count) + 1;
         if attempt > ATTEMPTS_MAX {
-            return self.stop_repeating(task, (&key, &first_step), notes).await.map(|()| false);
+            return self.stop_repeating(task, &key, &first_step, notes).await.map(|()| false);
         }
         // The attempt is counted first, so that a repair that kills the process cannot repeat forever.
         let started = world.now();
@@ -96,9 +97,13 @@ impl UnattendedRun<'_> {
         let end = match installation.stack.backups.get(name).filter(|_| repair == Repair::Drill) {
             Some(backup) => {
                 let drill = DrillRequest { backup, id: None, with_plan: false };
-                reconciler.drill(&request, &drill, &|_| ()).await.map_err(|it| it.to_string())
+                reconciler.drill(&request, &drill, &|_| ()).await.map_err(|error| error.to_string())
             }
-            None => reconciler.run(&request).await.map(|(_, end)| end).map_err(|it| it.to_string()),
+            None => reconciler
+                .run(&request)
+                .await
+                .map(|(_, end)| end)
+                .map_err(|error| error.to_string()),
         };
         let title = Control::schedule_key(repair, name).trim_end().to_owned();
         let cause =
@@ -108,8 +113,8 @@ impl UnattendedRun<'_> {
             && (end == Ok(ReconcileEnd::Complete) || is_counted && attempt == ATTEMPTS_MAX);
         let ended = world.now();
         self.update(|control| {
-            control.attempts.entry(key.clone()).and_modify(|it| {
-                (it.count, it.last_needed) = (attempt - u32::from(!is_counted), ended)
+            control.attempts.entry(key.clone()).and_modify(|attempts| {
+                (attempts.count, attempts.last_needed) = (attempt - u32::from(!is_counted), ended)
             });
             if is_over {
                 finish_occurrence(control, &key, started);
@@ -128,7 +133,8 @@ impl UnattendedRun<'_> {
     async fn stop_repeating(
         &self,
         task: &Task,
-        (key, step): (&str, &str),
+        key: &str,
+        step: &str,
         notes: &mut RunNotes,
     ) -> Result<(), Skip> {
         let (now, repair) = (self.reconciler.world.now(), task.repair);
@@ -158,7 +164,8 @@ fn finish_occurrence(control: &mut Control, key: &str, at: i64) {
 fn is_ready(
     plan: &Plan,
     limits: &RunLimits,
-    (repair, now): (Repair, i64),
+    repair: Repair,
+    now: i64,
     notes: &mut RunNotes,
 ) -> bool {
     let fix = format!(
@@ -166,7 +173,7 @@ fn is_ready(
         plan.requested_by.as_ref().map_or("tsinfra status STACK".to_owned(), |_| plan.command())
     );
     let blocked = |why: &str| {
-        Cause::passing(&format!("{repair} blocked"), format!("`{repair}` cannot run: {why}"))
+        Cause::transient(&format!("{repair} blocked"), format!("`{repair}` cannot run: {why}"))
     };
     let title =
         |ids: &[StepId]| ids.first().map(|id| plan.steps[id].title.clone()).unwrap_or_default();
@@ -174,10 +181,12 @@ fn is_ready(
         (Some(refusal), _) => notes
             .findings
             .add(blocked(&format!("{}. How to fix: {}.", refusal.reason, refusal.help))),
-        (None, Some(ReconcileEnd::Postponed(it))) if it.fits_later => {
-            notes.sentences.push(format!("`{repair}` is waiting. {}", it.why))
+        (None, Some(ReconcileEnd::Postponed(postponement))) if postponement.fits_later => {
+            notes.sentences.push(format!("`{repair}` is waiting. {}", postponement.why))
         }
-        (None, Some(ReconcileEnd::Postponed(it))) => notes.findings.add(blocked(&it.why)),
+        (None, Some(ReconcileEnd::Postponed(postponement))) => {
+            notes.findings.add(blocked(&postponement.why))
+        }
         (None, Some(ReconcileEnd::NotAllowed(steps))) => {
             notes.findings.add(blocked(&format!("its plan also needs to {}. {fix}", title(&steps))))
         }
@@ -192,12 +201,14 @@ fn describe(end: Option<&ReconcileEnd>, title: &str, cause: &str) -> (bool, Stri
     match end {
         Some(ReconcileEnd::Complete) => (true, format!("`{title}` is complete.")),
         Some(ReconcileEnd::Interrupted) => (false, format!("`{title}` was interrupted.")),
-        Some(ReconcileEnd::Postponed(it)) => (false, format!("`{title}` is waiting. {}", it.why)),
-        Some(ReconcileEnd::Halted(it)) if it.is_only_postponed() => {
+        Some(ReconcileEnd::Postponed(postponement)) => {
+            (false, format!("`{title}` is waiting. {}", postponement.why))
+        }
+        Some(ReconcileEnd::Halted(outcome)) if outcome.is_only_postponed() => {
             (false, format!("`{title}` is waiting. {cause}"))
         }
-        Some(ReconcileEnd::Halted(it))
-            if matches!(it.lock_error, Some(crate::apply::LockError::Taken(_))) =>
+        Some(ReconcileEnd::Halted(outcome))
+            if matches!(outcome.lock_error, Some(crate::apply::LockError::Taken(_))) =>
         {
             (false, format!("`{title}` did not start: {cause}."))
         }

@@ -65,8 +65,15 @@ pub(super) struct Situation {
     pub(super) plan: Plan,
     pub(super) control: Control,
     pub(super) history: History,
-    /// The earlier runs that may be finished, each with its number, its kind and its plan.
-    unfinished: Vec<(u64, Repair, Plan)>,
+    unfinished: Vec<UnfinishedRun>,
+}
+
+/// An earlier run whose remaining steps are still approved.
+struct UnfinishedRun {
+    id: u64,
+    /// The kind of work that the remaining steps count as.
+    repair: Repair,
+    plan: Plan,
 }
 
 impl Situation {
@@ -75,7 +82,7 @@ impl Situation {
         installation: &Installation,
     ) -> Result<Self, Skip> {
         let StackRecords { world, namespace, stack } = records;
-        let (control, lease) = Self::check_turn(records, installation).await?;
+        let (control, lease) = Self::check_may_act(records, installation).await?;
         let mut plan = survey::plan(world, &installation.planning()).await?;
         let extend = |scope: &mut ReadScope| {
             scope.events_in = Some(namespace.to_owned());
@@ -83,15 +90,16 @@ impl Situation {
         };
         let mut survey = survey::observe(world, &installation.stack, extend).await?;
         survey::metrics::read(world, &survey.desired, &mut survey.observed).await?;
-        let claims = members::expandable_claims(&survey).filter(|it| it.pod.is_serving());
+        let claims =
+            members::expandable_claims(&survey).into_iter().filter(|claim| claim.pod.is_serving());
         let mounts = claims
-            .filter_map(|it| Some((it.key.clone(), VolumeMount::find(it.pod, it.key)?)))
+            .filter_map(|claim| Some((claim.key.clone(), VolumeMount::find(claim.pod, claim.key)?)))
             .collect();
         survey.observed.usage =
             world.observe(&ReadScope { mounts, ..ReadScope::default() }).await?.usage;
         let history: History = records.read().await.map_err(Skip::Failed)?;
         // The observations of an apply's intermediate state would cause false alerts.
-        if Self::check_turn(records, installation).await?.1 != lease {
+        if Self::check_may_act(records, installation).await?.1 != lease {
             return Err(Skip::Yielded("Another command ran during the check.".to_owned()));
         }
         let stopped = members::possibly_stopped(&survey, &control, &history);
@@ -106,19 +114,21 @@ impl Situation {
         let cron_job = cron_job_key(namespace, stack);
         // An apply that was killed before it stored its stack has approved steps of a different stack.
         let has_same_stack = |plan: &Plan| {
-            let fields = plan.changes.get(&cron_job).into_iter().flat_map(|it| &it.fields);
-            let mut digests = fields.filter(|it| it.path.contains(ANNOTATION_STACK_DIGEST));
-            digests
-                .all(|it| it.after.as_ref().is_some_and(|digest| *digest == *installation.digest))
+            let fields = plan.changes.get(&cron_job).into_iter().flat_map(|change| &change.fields);
+            let mut digests = fields.filter(|field| field.path.contains(ANNOTATION_STACK_DIGEST));
+            digests.all(|field| {
+                field.after.as_ref().is_some_and(|digest| *digest == *installation.digest)
+            })
         };
         let unfinished = journal::unfinished(&history, &control.settled).into_iter();
         let unfinished = unfinished.filter_map(|(repair, run)| {
-            Some((run.id, repair, journal::stored_plan(run).filter(has_same_stack)?))
+            let plan = journal::stored_plan(run).filter(has_same_stack)?;
+            Some(UnfinishedRun { id: run.id, repair, plan })
         });
-        let (unfinished, settings) = (unfinished.collect(), installation.settings.clone());
+        let unfinished = unfinished.collect();
         Ok(Self {
             now: world.now(),
-            settings,
+            settings: installation.settings.clone(),
             installed: installation.since,
             survey,
             plan,
@@ -130,7 +140,7 @@ impl Situation {
 
     /// Fails unless the run may act: it is not paused, its stack is current, and no live process holds the lock. Returns the control
     /// record and the lock's Lease.
-    pub(super) async fn check_turn(
+    pub(super) async fn check_may_act(
         records: StackRecords<'_>,
         installation: &Installation,
     ) -> Result<(Control, Option<LiveObject>), Skip> {
@@ -141,7 +151,7 @@ impl Situation {
             cron_job_key(namespace, stack),
         ];
         let [control, lease, cron_job] = records.get(keys).await.map_err(Skip::Failed)?;
-        let control = Control::from_config_map(control.as_ref().map(|it| &*it.value))
+        let control = Control::from_config_map(control.as_ref().map(|live| &*live.value))
             .map_err(Skip::Failed)?;
         // Clocks may differ, so this only saves a wait. Taking the lock does not depend on any clock.
         let is_alive = |lock: &StackLock| {
@@ -151,8 +161,8 @@ impl Situation {
         let why = match lease.as_ref().and_then(StackLock::from_lease).filter(is_alive) {
             _ if control.pause.is_some() => "Unattended runs are paused.".to_owned(),
             Some(lock) => format!("The stack is locked by {}.", lock.holder),
-            None if cron_job.is_none_or(|it| {
-                it.annotation(ANNOTATION_STACK_DIGEST) != Some(&installation.digest)
+            None if cron_job.is_none_or(|cron_job| {
+                cron_job.annotation(ANNOTATION_STACK_DIGEST) != Some(&installation.digest)
             }) =>
             {
                 "A person has applied a different stack.".to_owned()
@@ -164,49 +174,52 @@ impl Situation {
 
     /// Returns the allow-list for those of these kinds of work that the stack allows.
     pub(super) fn policy(&self, repairs: &[Repair]) -> Policy {
-        let allowed = repairs.iter().filter(|it| self.settings.allow.contains(it));
-        let unfinished = self.unfinished.iter().filter(|(_, repair, _)| repairs.contains(repair));
+        let allowed = repairs.iter().filter(|repair| self.settings.allow.contains(repair));
+        let unfinished = self.unfinished.iter().filter(|run| repairs.contains(&run.repair));
         Policy {
             allow: allowed.copied().map(StepKind::Repair).collect(),
-            unfinished: unfinished.map(|(_, repair, plan)| (*repair, plan.clone())).collect(),
+            unfinished: unfinished.map(|run| (run.repair, run.plan.clone())).collect(),
         }
     }
 
     /// Returns the window for a kind of work. An apply that had its own window is finished in that window.
     pub(super) fn window(&self, repair: Repair) -> Option<MaintenanceWindow> {
-        let approvals =
-            self.unfinished.iter().filter(|it| it.1 == repair && repair == Repair::FinishApproved);
-        let mut runs =
-            approvals.filter_map(|(id, ..)| self.history.runs.iter().find(|it| it.id == *id));
-        runs.find_map(|it| it.window.clone()).or_else(|| self.settings.window.clone())
+        let approvals = self
+            .unfinished
+            .iter()
+            .filter(|run| run.repair == repair && repair == Repair::FinishApproved);
+        let mut runs = approvals
+            .filter_map(|approval| self.history.runs.iter().find(|run| run.id == approval.id));
+        runs.find_map(|run| run.window.clone()).or_else(|| self.settings.window.clone())
     }
 
     /// Stores what later runs need to know about this observation.
     pub(super) fn remember(&self, control: &mut Control) {
-        let ailing: BTreeSet<String> = members::ailing(&self.survey).map(|it| it.key).collect();
-        control.first_seen.retain(|key, _| ailing.contains(key));
-        for key in ailing {
+        let failed: BTreeSet<String> =
+            members::failed(&self.survey).into_iter().map(|member| member.key).collect();
+        control.first_seen.retain(|key, _| failed.contains(key));
+        for key in failed {
             control.first_seen.entry(key).or_insert(self.now);
         }
         control.stopped = members::possibly_stopped(&self.survey, &self.control, &self.history);
         let mut is_healthy = true;
-        for (name, cluster) in &self.survey.desired.clusters {
-            match members::is_in_sync(&self.survey, cluster) {
-                Some(true) => drop(control.in_sync.insert(name.clone())),
-                Some(false) => drop(control.in_sync.remove(name)),
-                None => {
-                    is_healthy &=
-                        self.survey.observed.shutdown(&self.survey.stack.name, name).is_some()
+        let StackSurvey { stack, observed, .. } = &self.survey;
+        for cluster in &self.survey.model().clusters {
+            match members::is_in_sync(observed, cluster) {
+                Some(true) => {
+                    control.in_sync.insert(cluster.name.to_owned());
                 }
+                Some(false) => {
+                    control.in_sync.remove(cluster.name);
+                }
+                None => is_healthy &= observed.shutdown(&stack.name, cluster.name).is_some(),
             }
         }
         // While a member is down, the plan may lack steps that can be planned only later.
-        for (id, _, approved) in
-            self.unfinished.iter().filter(|_| is_healthy && self.plan.refusals.is_empty())
-        {
+        for run in self.unfinished.iter().filter(|_| is_healthy && self.plan.refusals.is_empty()) {
             let mut remaining =
-                self.plan.steps_approved_by(approved).into_iter().map(|id| &self.plan.steps[id]);
-            control.settled.extend(remaining.all(|step| step.is_passive()).then_some(*id));
+                self.plan.steps_approved_by(&run.plan).into_iter().map(|id| &self.plan.steps[id]);
+            control.settled.extend(remaining.all(|step| step.is_passive()).then_some(run.id));
         }
         control.settled.retain(|id| self.history.runs.iter().any(|run| run.id == *id));
     }

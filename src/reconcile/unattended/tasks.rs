@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::members::{
-    Ailment, ExpandableClaim, {self},
+    ExpandableClaim, MemberFault, {self},
 };
 use super::situation::Situation;
 use crate::backup::cache;
@@ -58,9 +58,10 @@ pub(super) fn due(repair: Repair, situation: &Situation) -> Vec<Task> {
             .get(key)
             .is_some_and(|since| since.saturating_add_unsigned(seconds) <= situation.now)
     };
-    let ailing = |ailment: Ailment, seconds: u64| {
-        members::ailing(&situation.survey)
-            .filter(move |it| it.ailment == ailment && has_lasted(&it.key, seconds))
+    let failed = |fault: MemberFault, seconds: u64| {
+        members::failed(&situation.survey)
+            .into_iter()
+            .filter(move |member| member.fault == fault && has_lasted(&member.key, seconds))
     };
     let backups = situation.survey.stack.backups.values();
     match repair {
@@ -69,25 +70,26 @@ pub(super) fn due(repair: Repair, situation: &Situation) -> Vec<Task> {
         | Repair::FinishApproved
         | Repair::RenewCertificates
         | Repair::SeparateReplicas => {}
-        Repair::RestartStuck => {
-            work.extend(ailing(Ailment::Stuck, STUCK_SECONDS).map(|it| Work::Restart(it.name)))
-        }
+        Repair::RestartStuck => work.extend(
+            failed(MemberFault::Stuck, STUCK_SECONDS).map(|member| Work::Restart(member.name)),
+        ),
         // An unfinished replacement is already in `work`.
         Repair::ReplaceMember if !work.is_empty() => {}
         Repair::ReplaceMember => {
-            let lost = ailing(Ailment::Lost, situation.settings.replace_after_seconds).next();
-            work.extend(lost.map(|it| replacement(situation, &it)));
+            let lost = failed(MemberFault::Lost, situation.settings.replace_after_seconds).next();
+            work.extend(lost.map(|member| replacement(situation, &member)));
         }
         Repair::ExpandVolumes => {
-            let claims = members::expandable_claims(&situation.survey);
-            let sizes = claims
-                .filter_map(|it| Some((it.key.clone(), larger_size(situation, &it)?.to_string())));
+            let claims = members::expandable_claims(&situation.survey).into_iter();
+            let sizes = claims.filter_map(|claim| {
+                Some((claim.key.clone(), larger_size(situation, &claim)?.to_string()))
+            });
             work.extend(sizes.map(|size| Work::Expand([size].into())));
         }
         Repair::Backup | Repair::Drill => work.extend(
             backups
-                .filter(|it| is_scheduled(repair, it, situation))
-                .map(|it| Work::Scheduled(it.name.clone())),
+                .filter(|backup| is_scheduled(repair, backup, situation))
+                .map(|backup| Work::Scheduled(backup.name.clone())),
         ),
     }
     work.into_iter().map(|work| Task { repair, work }).collect()
@@ -105,8 +107,8 @@ fn selection(repair: Repair, situation: &Situation) -> Option<Selection> {
     let blocked = StepGraph::new(&plan.steps).with_dependents(unapproved.iter().copied());
     let objects = |ids: &mut dyn Iterator<Item = &StepId>| -> BTreeSet<&ObjectKey> {
         ids.map(|id| &plan.steps[id])
-            .filter(|it| !it.is_passive())
-            .filter_map(|it| it.action.object())
+            .filter(|step| !step.is_passive())
+            .filter_map(|step| step.action.object())
             .collect()
     };
     let excluded = objects(&mut unapproved.iter().copied());
@@ -124,15 +126,15 @@ fn selection(repair: Repair, situation: &Situation) -> Option<Selection> {
     }
 }
 
-fn replacement(situation: &Situation, member: &members::AilingMember<'_>) -> Work {
+fn replacement(situation: &Situation, member: &members::FailedMember<'_>) -> Work {
     let (name, database) = (&member.name, &member.cluster.database);
     let last = situation.control.last_done.get(REPLACEMENT);
-    let is_damaged = unrepaired(&situation.survey.observed, database).iter().any(|it| it != name);
+    let is_damaged = unrepaired(&situation.survey.observed, database).iter().any(|pod| pod != name);
     let why = if is_damaged || !situation.control.in_sync.contains(&database.cluster) {
         "the other replicas were not known to be in sync before the failure"
-    } else if last
-        .is_some_and(|it| it.saturating_add_unsigned(REPLACEMENT_INTERVAL_SECONDS) > situation.now)
-    {
+    } else if last.is_some_and(|last| {
+        last.saturating_add_unsigned(REPLACEMENT_INTERVAL_SECONDS) > situation.now
+    }) {
         "another member was replaced in the last 24 hours"
     } else {
         return Work::Replace(name.clone());
@@ -152,7 +154,7 @@ pub(super) fn larger_size(situation: &Situation, claim: &ExpandableClaim<'_>) ->
         .get(claim.key)?
         .as_ref()
         .ok()
-        .filter(|it| it.percent() >= FULL_PERCENT)?;
+        .filter(|usage| usage.percent() >= FULL_PERCENT)?;
     let (request, capacity) =
         (claim.live.as_claim().request()?, bytes(claim.live.as_claim().capacity()?));
     if bytes(request) > capacity {
@@ -160,7 +162,7 @@ pub(super) fn larger_size(situation: &Situation, claim: &ExpandableClaim<'_>) ->
     }
     let gibibytes = capacity.saturating_add(capacity / 2).div_ceil(GIB);
     let larger: Quantity = format!("{gibibytes}Gi").parse().ok()?;
-    Some(larger.min(claim.max_size)).filter(|it| it.bytes() > capacity)
+    Some(larger.min(claim.max_size)).filter(|size| size.bytes() > capacity)
 }
 
 /// True if a scheduled time has passed since the last backup or drill. Several missed times are made up once.
@@ -177,6 +179,7 @@ fn is_scheduled(repair: Repair, backup: &BackupSpec, situation: &Situation) -> b
     };
     let last =
         control.last_done.get(&Control::schedule_key(repair, &backup.name)).unwrap_or(installed);
-    let next = schedule.as_ref().and_then(|it| it.next_after(*last, &settings.timezone));
-    has_subject && next.is_some_and(|it| it <= *now)
+    let next =
+        schedule.as_ref().and_then(|schedule| schedule.next_after(*last, &settings.timezone));
+    has_subject && next.is_some_and(|next| next <= *now)
 }

@@ -1,6 +1,6 @@
 //! Decides whether a disruptive step fits in a maintenance window.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
 
@@ -32,15 +32,17 @@ pub struct Postponement {
 #[derive(Clone, Debug)]
 pub struct WindowGate<'a> {
     window: &'a MaintenanceWindow,
-    /// The longest restart (`true`) and the longest move (`false`) so far, in seconds.
-    longest: BTreeMap<bool, u64>,
+    /// The longest restart so far, in seconds.
+    longest_restart: u64,
+    /// The longest move so far, in seconds.
+    longest_move: u64,
     /// The clusters whose members have begun to stop all at once.
     stopping: BTreeSet<String>,
 }
 
 impl<'a> WindowGate<'a> {
     pub fn new(window: &'a MaintenanceWindow) -> Self {
-        Self { window, longest: BTreeMap::new(), stopping: BTreeSet::new() }
+        Self { window, longest_restart: 0, longest_move: 0, stopping: BTreeSet::new() }
     }
 
     /// Checks the first disruptive step of a plan, so that no plan starts its preparations in vain.
@@ -53,19 +55,23 @@ impl<'a> WindowGate<'a> {
     pub fn admit(&mut self, plan: &Plan, step: &Step, now: i64) -> Result<(), Postponement> {
         let stops_all = step.has_effect(StepEffect::StopsDatabase)
             && !matches!(step.until, Until::MemberRejoined { .. });
-        let stopped = step.action.object().filter(|_| stops_all).map(|it| plan.cluster_of(it));
-        if !is_disruptive(step) || stopped.as_ref().is_some_and(|it| self.stopping.contains(it)) {
+        let stopped =
+            step.action.object().filter(|_| stops_all).map(|object| plan.cluster_of(object));
+        if !is_disruptive(step)
+            || stopped.as_ref().is_some_and(|cluster| self.stopping.contains(cluster))
+        {
             return Ok(());
         }
-        let is_restart = !step.has_effect(StepEffect::MovesData);
-        let planned = match is_restart {
+        let needed = if step.has_effect(StepEffect::MovesData) {
+            let planned = copy_seconds(plan, step)
+                .map_or(UNKNOWN_MOVE_SECONDS, |copy| copy.saturating_add(MOVE_SECONDS));
+            planned.max(self.longest_move)
+        } else {
             // The control members start first, and then the others.
-            true if stops_all => 2 * RESTART_SECONDS,
-            true => RESTART_SECONDS,
-            false => copy_seconds(plan, step)
-                .map_or(UNKNOWN_MOVE_SECONDS, |it| it.saturating_add(MOVE_SECONDS)),
+            let planned = if stops_all { 2 * RESTART_SECONDS } else { RESTART_SECONDS };
+            planned.max(self.longest_restart)
         };
-        self.fit(planned.max(self.longest.get(&is_restart).copied().unwrap_or(0)), step, now)?;
+        self.fit(needed, step, now)?;
         self.stopping.extend(stopped);
         Ok(())
     }
@@ -73,18 +79,21 @@ impl<'a> WindowGate<'a> {
     /// Records how long a step took. Later steps of the same sort are expected to take at least as long.
     pub fn learn(&mut self, step: &Step, seconds: u64) {
         if is_disruptive(step) {
-            let longest = self.longest.entry(!step.has_effect(StepEffect::MovesData)).or_default();
+            let moves_data = step.has_effect(StepEffect::MovesData);
+            let longest =
+                if moves_data { &mut self.longest_move } else { &mut self.longest_restart };
             *longest = seconds.max(*longest);
         }
     }
 
     fn fit(&self, needed: u64, step: &Step, now: i64) -> Result<(), Postponement> {
         let (window, openings) = (self.window, self.window.openings(now));
-        let usable =
-            openings.iter().find(|it| it.start.max(now).saturating_add_unsigned(needed) <= it.end);
+        let usable = openings
+            .iter()
+            .find(|opening| opening.start.max(now).saturating_add_unsigned(needed) <= opening.end);
         let time = |instant: i64| local_time(instant, &window.timezone);
         let needs = format!("The step \"{}\" needs {}", step.title, approximate_duration(needed));
-        let why = match (usable, openings.first().filter(|it| it.start <= now)) {
+        let why = match (usable, openings.first().filter(|opening| opening.start <= now)) {
             (Some(usable), _) if usable.start <= now => return Ok(()),
             (Some(next), Some(open)) => format!(
                 "{needs}, but the maintenance window closes on {}. It opens again on {}.",
@@ -107,7 +116,7 @@ pub fn is_disruptive(step: &Step) -> bool {
     let effects = step.effects();
     [StepEffect::StopsDatabase, StepEffect::InterruptsRequests, StepEffect::MovesData]
         .iter()
-        .any(|it| effects.contains(it))
+        .any(|effect| effects.contains(effect))
 }
 
 /// Returns the time that a move or a drain needs to copy its data at the slowest expected speed, if the size is known.
@@ -117,12 +126,17 @@ fn copy_seconds(plan: &Plan, step: &Step) -> Option<u64> {
         return None;
     };
     let cluster = plan.called(cluster);
-    let moving = plan.impacts.iter().find(|it| it.cluster == cluster)?.moving.as_ref()?;
+    let moving = plan.impacts.iter().find(|impact| impact.cluster == cluster)?.moving.as_ref()?;
     let (_, all) = moving.seconds?;
     let Until::Database { fact: DatabaseCondition::ReplicasOn { group, .. }, .. } = &step.until
     else {
         return Some(all);
     };
-    let bytes = moving.moves.iter().filter(|it| it.region == *group).map(|it| it.bytes).max()?;
+    let bytes = moving
+        .moves
+        .iter()
+        .filter(|planned| planned.region == *group)
+        .map(|planned| planned.bytes)
+        .max()?;
     bytes.checked_div(moving.speed.0)
 }

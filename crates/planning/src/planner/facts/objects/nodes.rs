@@ -8,9 +8,9 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::{PodOptions, Tier, Toleration};
 
 use crate::desired::{DesiredPool, storage};
+use crate::model::pool::PoolModel;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
-use crate::planner::model::pool::PoolModel;
 
 /// Returns whether a node accepts a pool's pods now, given its labels, taints and cordon.
 pub fn accepts_pods(node: &LiveObject, pod: &PodOptions) -> bool {
@@ -148,16 +148,16 @@ pub fn has_node_local_volumes(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bo
 /// Returns whether a control pool has a running majority, and its other members are down only because of failed nodes.
 /// Waiting would not restore those members, and nothing else needs them.
 pub fn has_quorum_despite_failed_nodes(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
-    let members = input.model.pool(&pool.stateful_set).into_iter().flat_map(|it| &it.members);
+    let members = input.model.pool(&pool.stateful_set).into_iter().flat_map(|pool| &pool.members);
     let (ready, down): (Vec<_>, Vec<_>) = members.partition(|member| member.is_serving());
     pool.role == Role::Control
         && !down.is_empty()
         && ready.len() > down.len()
         && down.into_iter().all(|member| {
             // Once the Node object is deleted, Kubernetes starts the member elsewhere.
-            let node = member.node.and_then(|node| input.observed.node(node).flatten());
+
             is_lost_with_node(input, pool, member.ordinal)
-                || node.is_some_and(|node| !node.is_ready())
+                || member.live_node().is_some_and(|node| !node.is_ready())
         })
 }
 
