@@ -56,7 +56,7 @@ pub trait Backups: Sync {
         topology: &Topology,
         definitions: &Definitions,
         every_replica: bool,
-    ) -> Result<Vec<ExportUnit>, String>;
+    ) -> Result<Vec<ExportUnit>, Unexportable>;
 
     /// The statements that run once, before any member exports.
     fn before_export(&self) -> Vec<Statement> {
@@ -110,7 +110,45 @@ pub trait Backups: Sync {
     ///
     /// # Errors
     /// Why it cannot, as a clause.
-    fn check_rename(&self, from: &str, to: &str) -> Result<(), String>;
+    fn check_rename(&self, from: &str, to: &str) -> Result<(), UnsupportedName>;
+}
+
+/// The reason why a cluster's data cannot be exported now, as a clause.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unexportable {
+    #[error("IoTDB did not list its regions")]
+    UnknownRegions,
+    /// No member of this kind can run the export.
+    #[error("no {0} is running")]
+    NoExporter(&'static str),
+    #[error("{host} is down, and has the only replica of a vgroup of `{database}`")]
+    SoleReplicaDown { host: String, database: String },
+    #[error("the name {0} has the same hash as a different name")]
+    HashCollision(String),
+    #[error("table {path} {problem}")]
+    Table { path: String, problem: &'static str },
+    #[error(transparent)]
+    Name(#[from] UnsupportedName),
+}
+
+/// The reason why a backup or a restore cannot use a database name, as a clause.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnsupportedName {
+    #[error(
+        "IoTDB cannot rename a tree-model database, because its data files contain the full paths"
+    )]
+    TreeModel,
+    #[error("the new name may contain only `a-z`, `0-9` and `_`")]
+    IotdbSyntax,
+    #[error("the new name must consist of 1 to {max_length} ASCII letters, digits, `_` and `-`")]
+    KaiwudbSyntax { max_length: usize },
+    #[error("`{0}` is a built-in database")]
+    BuiltIn(String),
+    #[error(
+        "taosdump does not support the database name {0}: a name must consist of letters, digits, \
+         `_` and `-`, and must not start with `-`"
+    )]
+    TaosdumpSyntax(String),
 }
 
 /// A part of one database that is exported, downloaded and imported as a whole.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::Durability;
 use crate::statement::Statement;
-use crate::topology::{Login, MemberState, Topology, TopologyPart, host};
+use crate::topology::{Login, MemberState, MemberUnavailable, Topology, TopologyPart, host};
 
 /// The name of the database change that splits region groups. In a scale-out, new members start only after the split.
 pub const SPLIT: &str = "split";
@@ -157,6 +157,23 @@ pub enum DatabaseCondition {
     ReplicasOn { group: i64, members: BTreeSet<String> },
 }
 
+/// The reason why a [`DatabaseCondition`] is not met yet.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnmetCondition {
+    #[error(transparent)]
+    Member(#[from] MemberUnavailable),
+    /// The database has not reached the state. Holds a description of the difference.
+    #[error("{0}")]
+    Pending(String),
+    /// The database has reached the state, but is not idle.
+    #[error("{0}")]
+    Busy(String),
+}
+
+fn pending(difference: String) -> Result<(), UnmetCondition> {
+    Err(UnmetCondition::Pending(difference))
+}
+
 impl DatabaseCondition {
     pub fn members(&self) -> Vec<&String> {
         match self {
@@ -238,7 +255,7 @@ impl DatabaseCondition {
     ///
     /// # Errors
     /// The reason that the condition is not met yet.
-    pub fn check(&self, topology: &Topology) -> Result<(), String> {
+    pub fn check(&self, topology: &Topology) -> Result<(), UnmetCondition> {
         match self {
             Self::Idle => {}
             Self::MemberRunning { address } => {
@@ -246,12 +263,12 @@ impl DatabaseCondition {
             }
             Self::Voter { address } => match topology.voters.get(address) {
                 Some(voter) if voter.state == MemberState::Running => {}
-                Some(voter) => return Err(format!("{} is {}", host(address), voter.status)),
-                None => return Err(format!("{} is not a voting member yet", host(address))),
+                Some(voter) => return pending(format!("{} is {}", host(address), voter.status)),
+                None => return pending(format!("{} is not a voting member yet", host(address))),
             },
             Self::NotVoter { address } => {
                 if let Some(voter) = topology.voters.get(address) {
-                    return Err(format!(
+                    return pending(format!(
                         "{} is still a voting member ({})",
                         host(address),
                         voter.status
@@ -260,71 +277,73 @@ impl DatabaseCondition {
             }
             Self::NotLeader { address } => match topology.voters.get(address) {
                 Some(voter) if voter.is_leader => {
-                    return Err(format!("{} is still the leader", host(address)));
+                    return pending(format!("{} is still the leader", host(address)));
                 }
                 Some(voter) if voter.state != MemberState::Running => {
-                    return Err(format!("{} is {}", host(address), voter.status));
+                    return pending(format!("{} is {}", host(address), voter.status));
                 }
                 Some(_) | None => {}
             },
             Self::HasQnode { address } => {
                 if !topology.compute_members.contains(address) {
-                    return Err(format!("{} has no qnode yet", host(address)));
+                    return pending(format!("{} has no qnode yet", host(address)));
                 }
             }
             Self::ReadOnly { address } => {
                 if !topology.compute_members.contains(address) {
                     let status =
                         topology.members.get(address).map_or("not listed", |member| &member.status);
-                    return Err(format!("{} is {status}", host(address)));
+                    return pending(format!("{} is {status}", host(address)));
                 }
             }
             Self::EmptyComputeNode { address } => {
                 let held = topology.members.get(address).map_or(0, |member| member.regions);
                 if held > 0 || !topology.compute_members.contains(address) {
-                    return Err(format!(
+                    return pending(format!(
                         "{} is not an empty compute node yet (replicas: {held})",
                         host(address)
                     ));
                 }
             }
             Self::NoPlacementConstraint if topology.open_zones.is_empty() => {
-                return Err(
-                    "all zones still have the constraint that excludes compute nodes".to_owned()
+                return pending(
+                    "all zones still have the constraint that excludes compute nodes".to_owned(),
                 );
             }
             Self::NoPlacementConstraint => {}
             Self::Balanced { addresses } => check_balanced(topology, addresses)?,
             Self::DatabaseReady { database, replicas, retention_days } => {
                 let Some(seen) = topology.databases.get(database) else {
-                    return Err(format!("database `{database}` does not exist yet"));
+                    return pending(format!("database `{database}` does not exist yet"));
                 };
                 if seen.replicas != *replicas {
-                    return Err(format!(
+                    return pending(format!(
                         "database `{database}` still has a replica count of {}",
                         seen.replicas
                     ));
                 }
                 if retention_days.is_some() && seen.keep_days != *retention_days {
-                    return Err(format!("database `{database}` still has its old retention"));
+                    return pending(format!("database `{database}` still has its old retention"));
                 }
                 if !seen.is_ready {
-                    return Err(format!("database `{database}` is being created"));
+                    return pending(format!("database `{database}` is being created"));
                 }
             }
             Self::OptionsSet { database, options } => {
                 let Some(seen) = topology.database_options.get(database) else {
                     let missing = || format!("database `{database}` does not exist yet");
-                    return Err(topology
-                        .unknown
-                        .get(&TopologyPart::Databases)
-                        .cloned()
-                        .unwrap_or_else(missing));
+                    return pending(
+                        topology
+                            .unknown
+                            .get(&TopologyPart::Databases)
+                            .cloned()
+                            .unwrap_or_else(missing),
+                    );
                 };
                 if let Some((name, _)) =
                     options.iter().find(|(name, wanted)| seen.get(*name) != Some(wanted))
                 {
-                    return Err(format!(
+                    return pending(format!(
                         "`{name}` of database `{database}` does not have the new value yet"
                     ));
                 }
@@ -332,7 +351,7 @@ impl DatabaseCondition {
             Self::DurabilitySet { database, is_sync } => {
                 let wanted = if *is_sync { Durability::Sync } else { Durability::Async };
                 if topology.database_durability.get(database) != Some(&wanted) {
-                    return Err(format!(
+                    return pending(format!(
                         "the durability of database `{database}` is not `{}` yet",
                         wanted.as_str()
                     ));
@@ -341,14 +360,14 @@ impl DatabaseCondition {
             Self::GroupCount { database, groups } => {
                 let configured = topology.group_counts.get(database).copied().unwrap_or(0);
                 if configured < *groups {
-                    return Err(format!(
+                    return pending(format!(
                         "{database} is still configured for {configured} region groups"
                     ));
                 }
             }
             Self::DefaultReplicas { replicas } => {
                 if topology.default_replicas != *replicas {
-                    return Err(format!(
+                    return pending(format!(
                         "ranges are still configured for {} replicas",
                         topology.default_replicas
                     ));
@@ -357,38 +376,40 @@ impl DatabaseCondition {
             Self::SettingApplied { setting, value } => {
                 let seen = topology.settings.get(setting);
                 if !seen.is_some_and(|seen| seen.eq_ignore_ascii_case(value)) {
-                    return Err(format!("`{setting}` does not have the new value yet"));
+                    return pending(format!("`{setting}` does not have the new value yet"));
                 }
             }
             Self::SplitSize { above } => {
                 let largest = topology.group_sizes.map(|sizes| sizes.largest);
                 if largest != Some(*above) {
-                    return Err("the maximum range size has not changed yet".to_owned());
+                    return pending("the maximum range size has not changed yet".to_owned());
                 }
             }
             // A group that is moving is not listed either, but then the idle check below fails.
             Self::GroupSplit { group } if topology.groups.contains_key(group) => {
-                return Err(format!("group {group} has not been split yet"));
+                return pending(format!("group {group} has not been split yet"));
             }
             Self::GroupSplit { .. } => {}
             Self::PasswordSet if topology.login != Login::Declared => {
-                return Err("the old password is still in effect".to_owned());
+                return pending("the old password is still in effect".to_owned());
             }
             // The database does not have to be idle.
             Self::PasswordSet => return Ok(()),
             Self::ReplicasOn { group, members } => match topology.groups.get(group) {
                 // Other groups may still be moving.
                 Some(holders) if holders == members => {
-                    return topology.busy_reason_ignoring_moves().map_or(Ok(()), Err);
+                    return topology
+                        .busy_reason_ignoring_moves()
+                        .map_or(Ok(()), |reason| Err(UnmetCondition::Busy(reason)));
                 }
                 Some(holders) => {
                     let names: Vec<&str> = holders.iter().map(|address| host(address)).collect();
-                    return Err(format!("group {group} is still on {}", names.join(", ")));
+                    return pending(format!("group {group} is still on {}", names.join(", ")));
                 }
-                None => return Err(format!("group {group} is still moving or has no leader")),
+                None => return pending(format!("group {group} is still moving or has no leader")),
             },
         }
-        topology.busy_reason().map_or(Ok(()), Err)
+        topology.busy_reason().map_or(Ok(()), |reason| Err(UnmetCondition::Busy(reason)))
     }
 }
 
@@ -397,7 +418,7 @@ impl DatabaseCondition {
 const SHORTFALL_TOLERANCE: (u64, u64) = (4, 3);
 
 /// Checks that each member in `addresses` is running and holds nearly the average number of replicas, or more.
-fn check_balanced(topology: &Topology, addresses: &BTreeSet<String>) -> Result<(), String> {
+fn check_balanced(topology: &Topology, addresses: &BTreeSet<String>) -> Result<(), UnmetCondition> {
     let stores = |address: &&String| !topology.compute_members.contains(*address);
     let storing = topology.members.keys().filter(stores).count().max(1) as u64;
     let average = topology.members.values().map(|member| member.regions).sum::<u64>() / storing;
@@ -406,7 +427,7 @@ fn check_balanced(topology: &Topology, addresses: &BTreeSet<String>) -> Result<(
     for address in addresses {
         let held = topology.running(address)?.regions;
         if held < share {
-            return Err(format!(
+            return pending(format!(
                 "{} has too few replicas ({held}; the average is {average})",
                 host(address)
             ));

@@ -31,7 +31,7 @@ pub use protocol::{
 };
 pub use releases::{Releases, UpgradeError};
 pub use replication::{LagSource, Replication, Setting, UNCLEAN_STOP};
-pub use settings::EngineSettings;
+pub use settings::{EngineSettings, InvalidSetting};
 pub use stack_keys::{CountKey, CountKind, DatabaseKeys, EngineCount, OptionConflict};
 pub use topology_queries::{Outage, OutageCause, ResponseError, TopologyQueries};
 pub use workloads::{StopDelay, Workloads};

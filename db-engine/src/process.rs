@@ -228,3 +228,14 @@ pub enum RemovalReaction {
     StopsResponding,
     Exits,
 }
+
+/// The reason why a simulated cluster cannot take restored data.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SimulatedRestoreError {
+    #[error("database {0} does not exist")]
+    NoDatabase(String),
+    #[error("too few DataNodes for {replicas} replicas")]
+    TooFewDataNodes { replicas: u32 },
+    #[error("Out of dnodes")]
+    OutOfDnodes,
+}

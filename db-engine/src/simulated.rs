@@ -9,11 +9,12 @@ use crate::engine::{StopDelay, Topology};
 use crate::iotdb::sim::IotdbSim;
 use crate::kaiwudb::sim::KaiwudbSim;
 use crate::placement::replica_map::ReplicaMap;
-pub use crate::placement::replica_map::{Load, LoadError};
-use crate::process::Simulation;
-pub use crate::process::{DatabaseProcess, ProcessKind, RemovalReaction, environment, variable};
+use crate::process::{SimulatedRestoreError, Simulation};
 use crate::statement::{Answer, Statement};
 use crate::tdengine::sim::TdengineSim;
+
+pub use crate::placement::replica_map::{Load, LoadError};
+pub use crate::process::{DatabaseProcess, ProcessKind, RemovalReaction, environment, variable};
 
 /// A simulated cluster. Times are milliseconds on any monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,7 +163,11 @@ impl Simulated {
     ///
     /// # Errors
     /// Why the cluster cannot create the database.
-    pub fn restore_database(&mut self, name: &str, groups: u32) -> Result<(), String> {
+    pub fn restore_database(
+        &mut self,
+        name: &str,
+        groups: u32,
+    ) -> Result<(), SimulatedRestoreError> {
         match self {
             Self::Iotdb(sim) => sim.restore_database(name),
             Self::Tdengine(sim) => return sim.restore_database(name, groups),
@@ -175,7 +180,11 @@ impl Simulated {
     ///
     /// # Errors
     /// Why the cluster cannot create the region.
-    pub fn restore_region(&mut self, database: &str, bytes: u64) -> Result<(), String> {
+    pub fn restore_region(
+        &mut self,
+        database: &str,
+        bytes: u64,
+    ) -> Result<(), SimulatedRestoreError> {
         match self {
             Self::Iotdb(sim) => sim.restore_region(database, bytes),
             Self::Tdengine(_) | Self::Kaiwudb(_) => Ok(()),

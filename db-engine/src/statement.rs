@@ -56,29 +56,29 @@ impl Statement {
     /// Checks that the database accepted a change.
     ///
     /// # Errors
-    /// A message that includes the database's own error.
-    pub fn check_accepted(&self, answer: Answer) -> Result<(), String> {
+    /// The database rejected the change, or responded as to a query.
+    pub fn check_accepted(&self, answer: Answer) -> Result<(), NotAccepted> {
         match answer {
             Answer::Accepted => Ok(()),
-            Answer::Refused { code, message } => {
-                let code = format_code(code);
-                let is_secret =
-                    self.parameters().any(|parameter| !matches!(parameter, Parameter::MemberId(_)));
-                let message = if is_secret {
-                    "(message redacted because it may contain the secret value)"
-                } else {
-                    &message
-                };
-                Err(format!(
-                    "the database rejected `{}` with code {code}: {message}",
-                    self.redacted()
-                ))
+            Answer::Refused { code, mut message } => {
+                if self.parameters().any(|parameter| !matches!(parameter, Parameter::MemberId(_))) {
+                    message =
+                        "(message redacted because it may contain the secret value)".to_owned();
+                }
+                Err(NotAccepted::Rejected { statement: self.redacted(), code, message })
             }
-            Answer::ResultTable(_) => {
-                Err(format!("the database unexpectedly returned a table for `{}`", self.redacted()))
-            }
+            Answer::ResultTable(_) => Err(NotAccepted::Table { statement: self.redacted() }),
         }
     }
+}
+
+/// A response to a change, other than its acceptance. Secrets are redacted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotAccepted {
+    #[error("the database rejected `{statement}` with code {}: {message}", format_code(*code))]
+    Rejected { statement: String, code: i64, message: String },
+    #[error("the database unexpectedly returned a table for `{statement}`")]
+    Table { statement: String },
 }
 
 /// Whether a statement reads or writes. Engines use a different endpoint for each.

@@ -155,15 +155,15 @@ impl Topology {
     /// Fills a statement's [`Parameter::MemberId`] placeholders with the members' current ids.
     ///
     /// # Errors
-    /// The address of a member that the database does not list.
-    pub fn with_ids(&self, statement: &Statement) -> Result<Statement, String> {
+    /// The first member that the database does not list.
+    pub fn with_ids(&self, statement: &Statement) -> Result<Statement, UnlistedMember> {
         let id = |parameter: &Parameter| match parameter {
             Parameter::MemberId(address) => Some(self.members.get(address)?.id.to_string()),
             Parameter::Secret(_) | Parameter::Sensitive => None,
         };
         let filled = statement.filled(id);
         let unlisted = filled.parameters().find_map(|parameter| match parameter {
-            Parameter::MemberId(address) => Some(address.clone()),
+            Parameter::MemberId(address) => Some(UnlistedMember { address: address.clone() }),
             Parameter::Secret(_) | Parameter::Sensitive => None,
         });
         unlisted.map_or(Ok(filled), Err)
@@ -172,10 +172,10 @@ impl Topology {
     /// The member at this address, if it is running. A read-only compute node counts as running, even if it holds replicas.
     ///
     /// # Errors
-    /// A clause that describes why the member is unavailable.
-    pub fn running(&self, address: &str) -> Result<&TopologyMember, String> {
+    /// The member is not listed, or is not running.
+    pub fn running(&self, address: &str) -> Result<&TopologyMember, MemberUnavailable> {
         match self.members.get(address) {
-            None => Err(format!("{} is not listed by the database", host(address))),
+            None => Err(UnlistedMember { address: address.to_owned() }.into()),
             Some(member) if member.state == MemberState::Running => Ok(member),
             Some(member)
                 if member.state == MemberState::ReadOnly
@@ -183,7 +183,10 @@ impl Topology {
             {
                 Ok(member)
             }
-            Some(member) => Err(format!("{} is {}", host(address), member.status)),
+            Some(member) => Err(MemberUnavailable::NotRunning {
+                address: address.to_owned(),
+                status: member.status.clone(),
+            }),
         }
     }
 
@@ -213,6 +216,20 @@ impl Topology {
         let found = self.members.get_key_value(name).or_else(qualified);
         found.filter(|(address, _)| host(address) == name)
     }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{} is not listed by the database", host(address))]
+pub struct UnlistedMember {
+    pub address: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MemberUnavailable {
+    #[error(transparent)]
+    Unlisted(#[from] UnlistedMember),
+    #[error("{} is {status}", host(address))]
+    NotRunning { address: String, status: String },
 }
 
 /// The short host name of a member's address. In Kubernetes, this is the pod name.

@@ -30,7 +30,7 @@ pub(super) async fn check_health_unchanged(
         match observed.databases.get(&database.cluster) {
             Some(DatabaseView::Available(topology)) => {
                 let mut members = topology.members.keys();
-                members.find_map(|address| topology.running(address).err())
+                members.find_map(|address| Some(topology.running(address).err()?.to_string()))
             }
             Some(DatabaseView::Unreachable { why }) => Some(format!(
                 "cluster `{}` does not respond: {why}",

@@ -54,36 +54,46 @@ impl OptionKind {
     /// Returns the canonical form of a value.
     ///
     /// # Errors
-    /// A clause that describes the valid values.
-    pub fn parse(self, text: &str) -> Result<String, String> {
+    /// The value has the wrong type, or is out of range.
+    pub fn parse(self, text: &str) -> Result<String, InvalidOptionValue> {
         let word = text.to_ascii_lowercase();
         match self {
-            Self::Integer(min, max) => {
-                let number = word.parse::<i64>().ok().filter(|number| (min..=max).contains(number));
-                let error = || format!("must be an integer between {min} and {max}");
-                number.map(|number| number.to_string()).ok_or_else(error)
-            }
+            Self::Integer(min, max) => match word.parse::<i64>() {
+                Ok(number) if (min..=max).contains(&number) => Ok(number.to_string()),
+                _ => Err(InvalidOptionValue::Integer { min, max }),
+            },
             Self::Bool => match word.as_str() {
                 "true" | "1" => Ok("true".to_owned()),
                 "false" | "0" => Ok("false".to_owned()),
-                _ => Err("must be `true` or `false`".to_owned()),
+                _ => Err(InvalidOptionValue::Bool),
             },
             Self::Keyword(words) if words().contains(&word.as_str()) => Ok(word),
-            Self::Keyword(words) => Err(format!("must be one of `{}`", words().join("`, `"))),
+            Self::Keyword(words) => Err(InvalidOptionValue::Keyword(words())),
             Self::Period(min, max) => match period_ms(&word) {
                 Some(ms) if (min..=max).contains(&ms) => Ok(format_period(ms)),
-                Some(_) if max == u64::MAX => {
-                    Err(format!("must be at least {}", format_period(min)))
-                }
-                Some(_) => Err(format!(
-                    "must be between {} and {}",
-                    format_period(min),
-                    format_period(max)
-                )),
-                None => Err("expected a whole number with the unit `d`, `h` or `m`".to_owned()),
+                Some(_) if max == u64::MAX => Err(InvalidOptionValue::PeriodTooShort { min }),
+                Some(_) => Err(InvalidOptionValue::PeriodOutOfRange { min, max }),
+                None => Err(InvalidOptionValue::NotAPeriod),
             },
         }
     }
+}
+
+/// The rule that an option's value breaks. Periods are in milliseconds.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidOptionValue {
+    #[error("must be an integer between {min} and {max}")]
+    Integer { min: i64, max: i64 },
+    #[error("must be `true` or `false`")]
+    Bool,
+    #[error("must be one of `{}`", .0.join("`, `"))]
+    Keyword(Vec<&'static str>),
+    #[error("must be at least {}", format_period(*min))]
+    PeriodTooShort { min: u64 },
+    #[error("must be between {} and {}", format_period(*min), format_period(*max))]
+    PeriodOutOfRange { min: u64, max: u64 },
+    #[error("expected a whole number with the unit `d`, `h` or `m`")]
+    NotAPeriod,
 }
 
 /// Parses a period such as `90d`, `12h` or [`UNLIMITED`] into milliseconds. Databases store periods as signed 64-bit integers.

@@ -38,9 +38,14 @@ pub trait Movement {
         None
     }
 
-    /// The change that raises a database's region group count from the first number to the second, for future writes only. `None`
+    /// The change that raises a database's region group count from `_current` to `_wanted`, for future writes only. `None`
     /// if the engine splits existing groups with [`Movement::split_group`] instead.
-    fn raise_group_count(&self, _database: &str, _counts: (u64, u64)) -> Option<DatabaseChange> {
+    fn raise_group_count(
+        &self,
+        _database: &str,
+        _current: u64,
+        _wanted: u64,
+    ) -> Option<DatabaseChange> {
         None
     }
 

@@ -10,13 +10,13 @@ pub trait EngineSettings {
     ///
     /// # Errors
     /// The reason, and a suggestion.
-    fn check_setting_name(&self, setting: &str) -> Result<(), String>;
+    fn check_setting_name(&self, setting: &str) -> Result<(), InvalidSetting>;
 
     /// Validates the value of a setting that tsinfra itself uses in calculations.
     ///
     /// # Errors
     /// The accepted values.
-    fn check_setting_value(&self, _setting: &str, _value: &str) -> Result<(), String> {
+    fn check_setting_value(&self, _setting: &str, _value: &str) -> Result<(), InvalidSetting> {
         Ok(())
     }
 
@@ -79,5 +79,19 @@ pub trait EngineSettings {
     /// True if `seen`, a setting's value as the database reports it, is equivalent to the stack's `value`.
     fn has_value(&self, seen: &str, value: &str) -> bool {
         seen == value
+    }
+}
+
+/// A name or value that the engine does not accept. The caller's message names the setting.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid setting")]
+pub struct InvalidSetting {
+    /// The rule that the setting breaks, or the fix.
+    pub help: String,
+}
+
+impl InvalidSetting {
+    pub(crate) fn new(help: impl Into<String>) -> Self {
+        Self { help: help.into() }
     }
 }

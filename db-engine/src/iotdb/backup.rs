@@ -18,7 +18,7 @@ use super::regions::has_tables;
 use super::repair::load_statement;
 use crate::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Fingerprint, Instruction,
-    QueryResult, TimeRange, Unanswered,
+    QueryResult, TimeRange, Unanswered, Unexportable, UnsupportedName,
 };
 use crate::engine::Topology;
 use crate::placement::layout::RegionKind;
@@ -86,12 +86,10 @@ impl Backups for Iotdb {
         topology: &Topology,
         definitions: &Definitions,
         every_replica: bool,
-    ) -> Result<Vec<ExportUnit>, String> {
+    ) -> Result<Vec<ExportUnit>, Unexportable> {
         let Some(map) = &topology.replicas else {
             let is_empty = topology.members.values().all(|member| member.regions == 0);
-            return is_empty
-                .then(Vec::new)
-                .ok_or_else(|| "IoTDB did not list its regions".to_owned());
+            return is_empty.then(Vec::new).ok_or(Unexportable::UnknownRegions);
         };
         let mut units = Vec::new();
         for (index, id) in map.layout.groups().zip(&map.groups) {
@@ -173,15 +171,13 @@ impl Backups for Iotdb {
         if is_tree_model(name) { name.to_owned() } else { sql::identifier(name) }
     }
 
-    fn check_rename(&self, from: &str, to: &str) -> Result<(), String> {
+    fn check_rename(&self, from: &str, to: &str) -> Result<(), UnsupportedName> {
         if is_tree_model(from) || is_tree_model(to) {
-            return Err("IoTDB cannot rename a tree-model database, because its data files contain the full paths".to_owned());
+            return Err(UnsupportedName::TreeModel);
         }
         let is_valid = to
             .bytes()
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_');
-        is_valid
-            .then_some(())
-            .ok_or_else(|| "the new name may contain only `a-z`, `0-9` and `_`".to_owned())
+        is_valid.then_some(()).ok_or(UnsupportedName::IotdbSyntax)
     }
 }

@@ -65,7 +65,8 @@ impl Movement for Iotdb {
     fn raise_group_count(
         &self,
         database: &str,
-        (current, wanted): (u64, u64),
+        current: u64,
+        wanted: u64,
     ) -> Option<DatabaseChange> {
         let text = format!("ALTER DATABASE {database} WITH DATA_REGION_GROUP_NUM={wanted}");
         Some(DatabaseChange {

@@ -4,7 +4,7 @@ mod online;
 
 use std::collections::BTreeMap;
 
-use crate::engine::{EngineSettings, Unsupported};
+use crate::engine::{EngineSettings, InvalidSetting, Unsupported};
 use crate::iotdb::Iotdb;
 use crate::iotdb::workload::tls;
 use crate::statement::Statement;
@@ -14,7 +14,7 @@ use crate::statement::Statement;
 pub const KNOWN: &str = include_str!("settings.txt");
 
 impl EngineSettings for Iotdb {
-    fn check_setting_name(&self, setting: &str) -> Result<(), String> {
+    fn check_setting_name(&self, setting: &str) -> Result<(), InvalidSetting> {
         check_setting_name(setting)
     }
 
@@ -30,7 +30,7 @@ impl EngineSettings for Iotdb {
         Some(online::statement(values, member_id))
     }
 
-    fn check_setting_value(&self, setting: &str, value: &str) -> Result<(), String> {
+    fn check_setting_value(&self, setting: &str, value: &str) -> Result<(), InvalidSetting> {
         check_rpc_address(setting, value)?;
         check_persistent_dir(setting, value)
     }
@@ -52,13 +52,13 @@ pub const ALL_INTERFACES: &str = "0.0.0.0";
 pub const POD_DNS_NAME: &str = "pod-dns-name";
 
 /// Rejects a fixed host in `dn_rpc_address`, because all DataNodes of a pool would advertise the same address.
-fn check_rpc_address(setting: &str, value: &str) -> Result<(), String> {
+fn check_rpc_address(setting: &str, value: &str) -> Result<(), InvalidSetting> {
     if setting != RPC_ADDRESS || [ALL_INTERFACES, POD_DNS_NAME].contains(&value) {
         return Ok(());
     }
-    Err(format!(
+    Err(InvalidSetting::new(format!(
         "use \"{ALL_INTERFACES}\" for port forwarding, or \"{POD_DNS_NAME}\" for client redirection and subscriptions"
-    ))
+    )))
 }
 
 const PERSISTENT_DIRS: [&str; 8] = [
@@ -77,7 +77,7 @@ const PERSISTENT_DIRS: [&str; 8] = [
 ///
 /// # Errors
 /// A message with the fix.
-pub fn check_persistent_dir(setting: &str, value: &str) -> Result<(), String> {
+pub fn check_persistent_dir(setting: &str, value: &str) -> Result<(), InvalidSetting> {
     let is_inside = |dir: &str| {
         let relative = dir.trim().strip_prefix("/iotdb/").unwrap_or(dir.trim());
         // TimechoDB's last tier can be object storage instead of a directory.
@@ -88,8 +88,9 @@ pub fn check_persistent_dir(setting: &str, value: &str) -> Result<(), String> {
     if !PERSISTENT_DIRS.contains(&setting) || value.split([',', ';']).all(is_inside) {
         return Ok(());
     }
-    Err("remove this setting. A directory outside the volume at /iotdb/data causes data loss at the next restart"
-        .to_owned())
+    Err(InvalidSetting::new(
+        "remove this setting. A directory outside the volume at /iotdb/data causes data loss at the next restart",
+    ))
 }
 
 /// The settings that cannot change after bootstrap, each with the reason.
@@ -201,7 +202,7 @@ const MEMORY_HINT: &str =
 ///
 /// # Errors
 /// The naming rule, with a suggestion if there is one.
-pub fn check_setting_name(setting: &str) -> Result<(), String> {
+pub fn check_setting_name(setting: &str) -> Result<(), InvalidSetting> {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     let is_valid = |name: &str| {
         name.starts_with(|c: char| c.is_ascii_lowercase()) && name.chars().all(is_allowed)
@@ -213,8 +214,8 @@ pub fn check_setting_name(setting: &str) -> Result<(), String> {
         "the IoTDB image accepts only setting names that consist of `a` to `z`, `0` to `9` and `_`";
     let suggestion = setting.to_lowercase().replace(['-', '.', ' '], "_");
     if is_valid(&suggestion) {
-        Err(format!("{rule}. Did you mean `{suggestion}`?"))
+        Err(InvalidSetting::new(format!("{rule}. Did you mean `{suggestion}`?")))
     } else {
-        Err(rule.to_owned())
+        Err(InvalidSetting::new(rule))
     }
 }

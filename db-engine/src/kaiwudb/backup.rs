@@ -13,7 +13,7 @@ mod transfer;
 
 use crate::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Fingerprint, Instruction,
-    QueryResult, TimeRange,
+    QueryResult, TimeRange, Unexportable, UnsupportedName,
 };
 use crate::statement::Statement;
 use crate::topology::Topology;
@@ -73,7 +73,7 @@ impl Backups for KwdbBackups {
         topology: &Topology,
         definitions: &Definitions,
         _every_replica: bool,
-    ) -> Result<Vec<ExportUnit>, String> {
+    ) -> Result<Vec<ExportUnit>, Unexportable> {
         transfer::units(topology, definitions)
     }
 
@@ -113,17 +113,15 @@ impl Backups for KwdbBackups {
     }
 
     /// The new name is also inserted into string literals, such as the argument of `nextval`, so it cannot contain quotes.
-    fn check_rename(&self, _from: &str, to: &str) -> Result<(), String> {
+    fn check_rename(&self, _from: &str, to: &str) -> Result<(), UnsupportedName> {
         let is_allowed = |character: char| {
             character.is_ascii_alphanumeric() || character == '_' || character == '-'
         };
         if to.is_empty() || to.len() > MAX_NAME_LENGTH || !to.chars().all(is_allowed) {
-            return Err(format!(
-                "the new name must consist of 1 to {MAX_NAME_LENGTH} ASCII letters, digits, `_` and `-`"
-            ));
+            return Err(UnsupportedName::KaiwudbSyntax { max_length: MAX_NAME_LENGTH });
         }
         if super::databases::BUILT_IN.contains(&to) {
-            return Err(format!("`{to}` is a built-in database"));
+            return Err(UnsupportedName::BuiltIn(to.to_owned()));
         }
         Ok(())
     }

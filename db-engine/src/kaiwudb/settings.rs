@@ -6,19 +6,20 @@
 use std::collections::BTreeMap;
 
 use crate::database_change::{DatabaseChange, DatabaseCondition};
-use crate::engine::{EngineSettings, Topology, Unsupported};
+use crate::engine::{EngineSettings, InvalidSetting, Topology, Unsupported};
 use crate::kaiwudb::Kaiwudb;
 use crate::secret::looks_secret;
 use crate::statement::{HIDDEN, Statement};
 
 impl EngineSettings for Kaiwudb {
-    fn check_setting_name(&self, setting: &str) -> Result<(), String> {
+    fn check_setting_name(&self, setting: &str) -> Result<(), InvalidSetting> {
         let fits = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '_');
         if setting.chars().all(fits) && setting.contains('.') {
             Ok(())
         } else {
-            Err("use a name that `SHOW ALL CLUSTER SETTINGS` lists, such as `server.time_until_store_dead`"
-                    .to_owned())
+            Err(InvalidSetting::new(
+                "use a name that `SHOW ALL CLUSTER SETTINGS` lists, such as `server.time_until_store_dead`",
+            ))
         }
     }
 

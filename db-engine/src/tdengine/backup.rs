@@ -14,7 +14,7 @@ mod transfer;
 use crate::backup::fingerprint::fnv1a;
 use crate::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportUnit, Fingerprint, Instruction,
-    QueryResult, TimeRange,
+    QueryResult, TimeRange, Unexportable, UnsupportedName,
 };
 use crate::statement::Statement;
 use crate::topology::{MemberState, Topology, host};
@@ -65,7 +65,7 @@ impl Backups for TdengineBackups {
         topology: &Topology,
         definitions: &Definitions,
         _every_replica: bool,
-    ) -> Result<Vec<ExportUnit>, String> {
+    ) -> Result<Vec<ExportUnit>, Unexportable> {
         let unit = |database: &DatabaseDefinition| {
             let name = &database.name;
             check_name(name)?;
@@ -98,23 +98,19 @@ impl Backups for TdengineBackups {
         sql::identifier(name)
     }
 
-    fn check_rename(&self, from: &str, to: &str) -> Result<(), String> {
+    fn check_rename(&self, from: &str, to: &str) -> Result<(), UnsupportedName> {
         check_name(from).and_then(|()| check_name(to))
     }
 }
 
 /// taosdump splits its arguments at spaces, `,`, `=` and `|`, and writes the name into SQL strings without escaping it.
-fn check_name(name: &str) -> Result<(), String> {
+fn check_name(name: &str) -> Result<(), UnsupportedName> {
     let is_plain =
         name.chars().all(|character| character.is_alphanumeric() || "_-".contains(character));
     if is_plain && !name.is_empty() && !name.starts_with('-') {
         return Ok(());
     }
-    Err(format!(
-        "taosdump does not support the database name {}: a name must consist of letters, digits, `_` and `-`, and must not \
-         start with `-`",
-        sql::identifier(name)
-    ))
+    Err(UnsupportedName::TaosdumpSyntax(sql::identifier(name)))
 }
 
 /// Returns a different directory name for each database.
@@ -131,20 +127,18 @@ fn directory(database: &str) -> String {
 
 /// Chooses a running dnode with vnodes, because only those have a volume that is sized for data. Rendezvous hashing spreads the
 /// databases, and keeps the choice when other members or databases are added or removed.
-fn exporter<'a>(topology: &'a Topology, database: &str) -> Result<&'a str, String> {
+fn exporter<'a>(topology: &'a Topology, database: &str) -> Result<&'a str, Unexportable> {
     // taosdump hangs on a vgroup that does not respond.
     if let Some((address, _)) =
         topology.sole_replicas.iter().find(|entry| entry.1.contains_key(database))
     {
-        let host = host(address);
-        return Err(format!(
-            "{host} is down, and has the only replica of a vgroup of `{database}`"
-        ));
+        let (host, database) = (host(address).to_owned(), database.to_owned());
+        return Err(Unexportable::SoleReplicaDown { host, database });
     }
     let weight = |address: &&str| fnv1a(address.bytes().chain(database.bytes()));
     let members = topology.members.iter();
     let able =
         members.filter(|(_, member)| member.state == MemberState::Running && member.regions > 0);
     let chosen = able.map(|(address, _)| address.as_str()).max_by_key(weight);
-    chosen.ok_or_else(|| "no dnode with vnodes is running".to_owned())
+    chosen.ok_or(Unexportable::NoExporter("dnode with vnodes"))
 }

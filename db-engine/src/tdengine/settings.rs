@@ -3,7 +3,7 @@
 //! taosd reads each setting from an environment variable that is derived from its name (`source/util/src/tenv.c` of
 //! taosdata/TDengine at f06cf229; observed on 3.3.7.5). It silently ignores unknown names.
 
-use crate::engine::{EngineSettings, Unsupported};
+use crate::engine::{EngineSettings, InvalidSetting, Unsupported};
 use crate::tdengine::{Tdengine, globals, releases};
 
 /// The setting names that `SHOW DNODE 1 VARIABLES` lists in 3.3.7.5, plus their former `s3…` names (taosdata/TDengine,
@@ -16,10 +16,10 @@ const USE_GATEWAY: &str =
     "To encrypt client traffic, terminate TLS in a gateway in front of port 6041";
 
 impl EngineSettings for Tdengine {
-    fn check_setting_name(&self, setting: &str) -> Result<(), String> {
+    fn check_setting_name(&self, setting: &str) -> Result<(), InvalidSetting> {
         check_setting_name(setting).map_err(|rule| {
             if self.is_unsupported_tls_setting(setting) {
-                format!("remove this setting: {NO_TLS}. {USE_GATEWAY}")
+                InvalidSetting::new(format!("remove this setting: {NO_TLS}. {USE_GATEWAY}"))
             } else {
                 rule
             }
@@ -40,7 +40,7 @@ impl EngineSettings for Tdengine {
         name.starts_with("ssl") || name.starts_with("tls")
     }
 
-    fn check_setting_value(&self, setting: &str, value: &str) -> Result<(), String> {
+    fn check_setting_value(&self, setting: &str, value: &str) -> Result<(), InvalidSetting> {
         if setting == SUPPORT_VNODES { check_support_vnodes(value) } else { Ok(()) }
     }
 
@@ -85,12 +85,12 @@ pub fn env_name(setting: &str) -> String {
 ///
 /// # Errors
 /// The naming rule.
-pub fn check_setting_name(setting: &str) -> Result<(), String> {
+pub fn check_setting_name(setting: &str) -> Result<(), InvalidSetting> {
     let is_valid = setting.starts_with(|first: char| first.is_ascii_lowercase())
         && setting.chars().all(|letter| letter.is_ascii_alphanumeric());
     let rule = "TDengine setting names start with a lower-case letter and contain only letters and digits, as in \
          `numOfCommitThreads`";
-    if is_valid { Ok(()) } else { Err(rule.to_owned()) }
+    if is_valid { Ok(()) } else { Err(InvalidSetting::new(rule)) }
 }
 
 /// The setting for the maximum number of vnodes on a dnode.
@@ -101,11 +101,11 @@ pub const SUPPORT_VNODES: &str = "supportVnodes";
 ///
 /// # Errors
 /// The valid range.
-pub fn check_support_vnodes(value: &str) -> Result<(), String> {
+pub fn check_support_vnodes(value: &str) -> Result<(), InvalidSetting> {
     let rule = "use a number from 1 to 4096. For a pool that stores no vnodes, set `role = \"compute\"` instead";
     match value.parse::<u16>() {
         Ok(1..=4096) => Ok(()),
-        _ => Err(rule.to_owned()),
+        _ => Err(InvalidSetting::new(rule)),
     }
 }
 

@@ -190,14 +190,17 @@ fn a_database_stays_with_its_member_until_that_member_stops() {
     topology.members.get_mut(&chosen.member).unwrap().state = MemberState::Unknown;
     assert_ne!(units(&topology).unwrap()[0].member, chosen.member);
     topology.sole_replicas.insert(chosen.member, [("shop".to_owned(), vec![2])].into());
-    assert!(units(&topology).unwrap_err().contains("has the only replica"));
+    assert!(units(&topology).unwrap_err().to_string().contains("has the only replica"));
 }
 
 #[test]
 fn tables_that_cannot_be_exported_are_an_error() {
     let error = |from: &str, to: &str| {
         let changed = serde_json::to_string(&definitions()).unwrap().replace(from, to);
-        backups().units(&topology(), &serde_json::from_str(&changed).unwrap(), false).unwrap_err()
+        backups()
+            .units(&topology(), &serde_json::from_str(&changed).unwrap(), false)
+            .unwrap_err()
+            .to_string()
     };
     assert!(error("`k)` INT", "`k)` GEOMETRY(64)").contains("combines DECIMAL with GEOMETRY"));
     assert!(error("`v` DOUBLE", "`v` BLOB").contains("has a column whose type"));

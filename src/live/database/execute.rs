@@ -82,7 +82,8 @@ fn change_result(
         Answer::Accepted | Answer::ResultTable(_) => false,
     };
     let refused = if is_transient { WriteError::Busy } else { WriteError::Denied };
-    statement.check_accepted(answer).map(|()| StepOutput::StatementAccepted).map_err(refused)
+    statement.check_accepted(answer).map_err(|error| refused(error.to_string()))?;
+    Ok(StepOutput::StatementAccepted)
 }
 
 /// Sends one statement to one member, and sets `sent` just before sending it.

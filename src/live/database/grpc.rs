@@ -117,7 +117,10 @@ mod tests {
         let (ours, _member_task) = grpc_member(answer);
         let call = GrpcCall { message: message.to_vec(), ..CALL };
         let answer = connect(ours).await.call(&call).await.map_err(|error| error.to_string())?;
-        Ok(Statement::new("it", Mode::Change).check_accepted(answer).expect_err("an error message"))
+        Ok(Statement::new("it", Mode::Change)
+            .check_accepted(answer)
+            .expect_err("an error message")
+            .to_string())
     }
 
     #[tokio::test]

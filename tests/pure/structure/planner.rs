@@ -7,7 +7,7 @@ use super::{assert_none, read};
 pub(super) const PLANNER: &str = "crates/planning/src/planner";
 
 /// The planner's layers, lowest first.
-const LAYERS: [&str; 4] = ["model", "facts", "rules", "steps"];
+const LAYERS: [&str; 3] = ["facts", "rules", "steps"];
 
 /// The imports of a higher layer, including those through planner files that belong to no layer.
 fn upward_imports(graph: &ImportGraph) -> Vec<String> {
@@ -59,12 +59,19 @@ fn facts_use_no_draft_and_rules_add_no_steps() {
         ".steps.add",
     ];
     for (layer, patterns) in [
-        ("model", &["PlanDraft"][..]),
-        ("facts", &["PlanDraft", "RefusalDraft", "Findings"]),
+        ("facts", &["PlanDraft", "RefusalDraft", "Findings"][..]),
         ("rules", &additions),
     ] {
         assert_none("only `steps` builds steps", &find_in(&format!("{PLANNER}/{layer}"), patterns));
     }
+}
+
+#[test]
+fn only_rules_refuse() {
+let refusals = [".block(", ".refuse(", "RefusalDraft", "Refusal {"];
+let find = |layer: &str| find_in(&format!("{PLANNER}/{layer}"), &refusals);
+assert!(!find("rules").is_empty(), "the check finds nothing");
+assert_none("move the decision into `rules`", &[find("steps"), find("phases")].concat());
 }
 
 #[test]

@@ -203,8 +203,8 @@ fn resolve_member_ids<'a>(
     let Some(topology) = observed.topology(&database.cluster) else {
         return Ok(Cow::Borrowed(action));
     };
-    let statement = topology.with_ids(statement).map_err(|address| {
-        StepOutcome::Stale(format!("the database does not list {}", host(&address)))
+    let statement = topology.with_ids(statement).map_err(|member| {
+        StepOutcome::Stale(format!("the database does not list {}", host(&member.address)))
     })?;
     let (member, database) = (member.clone(), database.clone());
     Ok(Cow::Owned(Action::Execute { member, database, statement }))

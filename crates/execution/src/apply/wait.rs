@@ -101,7 +101,7 @@ pub fn evaluate(until: &Until, observed: &Observed) -> StepProgress {
         }
         Until::Expanded { claim, size } => expansion::progress(claim, size, observed),
         Until::Database { cluster, fact } => {
-            database_progress(cluster, observed, |topology| fact.check(topology).err())
+            database_progress(cluster, observed, |topology| Some(fact.check(topology).err()?.to_string()))
         }
         // Pod readiness is not enough: a pod is ready before its member has caught up.
         Until::MemberRejoined { object, uid, cluster, address, since } => {
@@ -297,8 +297,7 @@ fn why_not_replaced(pod: &ObjectKey, uid: &str, observed: &Observed) -> Option<S
 /// the status from before the restart.
 fn why_not_rejoined(topology: &Topology, address: &str, since: Option<&str>) -> Option<String> {
     match topology.running(address) {
-        Err(why) => Some(why),
-        Ok(member) if since.is_some() && member.since.as_deref() == since => {
+        Err(why) => Some(why.to_string()), Ok(member) if since.is_some() && member.since.as_deref() == since => {
             Some(format!("the database has not detected the restart of {} yet", host(address)))
         }
         Ok(_) => topology.busy_reason(),
@@ -343,7 +342,14 @@ fn join_progress<'a>(
     };
     let down = addresses.iter().filter_map(|address| {
         let name = host(address);
-        Some((name, topology.running(address).err().or_else(|| unready(name))?))
+        Some((
+            name,
+            topology
+                .running(address)
+                .err()
+                .map(|error| error.to_string())
+                .or_else(|| unready(name))?,
+        ))
     });
     let down: Vec<(&str, String)> = down.collect();
     // The database reports only that a member is unreachable. Its pod may show the cause.

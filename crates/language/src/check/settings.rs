@@ -1,6 +1,7 @@
 //! Checks the database settings that a stack passes through to the engine. Rejects settings that tsinfra manages itself, and
 //! names or values that cannot be written to the engine's configuration.
 
+use db_engine::engine::InvalidSetting;
 use std::collections::BTreeMap;
 
 use db_engine::drivers::driver;
@@ -205,7 +206,8 @@ fn check_settings(
                 .label(findings.key_span(&path), "unknown setting")
                 .help(format!("did you mean `{suggestion}`?"));
             findings.report_conflict(error);
-        } else if let Err(help) = driver(cluster.engine).check_setting_name(name) {
+        } else if let Err(InvalidSetting { help }) = driver(cluster.engine).check_setting_name(name)
+        {
             let error = StackError::new(format!("invalid setting name {}", quoted(name)))
                 .label(findings.key_span(&path), "cannot be passed to the database")
                 .help(help);
@@ -214,7 +216,9 @@ fn check_settings(
         if !findings.is_valid(&path) {
             continue;
         }
-        if let Err(help) = driver(cluster.engine).check_setting_value(name, value) {
+        if let Err(InvalidSetting { help }) =
+            driver(cluster.engine).check_setting_value(name, value)
+        {
             let error = StackError::new(format!("invalid value {} for `{name}`", quoted(value)))
                 .label(findings.value_span(&path), "invalid value")
                 .help(help);

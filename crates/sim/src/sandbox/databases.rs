@@ -404,7 +404,9 @@ pub(super) fn execute(
         None => sim.answer(&address, statement, now),
     };
     cluster.revision += 1;
-    statement.check_accepted(response.ok_or_else(no_response)?).map_err(SimApiError::Invalid)
+    statement
+        .check_accepted(response.ok_or_else(no_response)?)
+        .map_err(|error| SimApiError::Invalid(error.to_string()))
 }
 
 /// Annotates PVCs with the database and member IDs that the database reports.

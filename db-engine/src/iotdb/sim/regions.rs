@@ -14,6 +14,7 @@ use crate::placement::evacuate::evacuate;
 use crate::placement::fill::PlacementGoal;
 use crate::placement::layout::{Group, Layout, LayoutMember, MoveRole, RegionKind, Replica};
 use crate::placement::replica_map::{Load, LoadError, ReplicaMap};
+use crate::process::SimulatedRestoreError;
 
 /// The number of series slots with data in each region.
 const SERIES_SLOTS: u64 = 6;
@@ -135,9 +136,14 @@ impl IotdbSim {
     }
 
     /// Adds a data region, and the database's schema region if it has none, on the writable DataNodes with the fewest replicas.
-    pub(crate) fn restore_region(&mut self, name: &str, bytes: u64) -> Result<(), String> {
+    pub(crate) fn restore_region(
+        &mut self,
+        name: &str,
+        bytes: u64,
+    ) -> Result<(), SimulatedRestoreError> {
         let database = self.databases.iter().position(|database| database == name);
-        let database = database.ok_or_else(|| format!("database {name} does not exist"))?;
+        let database =
+            database.ok_or_else(|| SimulatedRestoreError::NoDatabase(name.to_owned()))?;
         let writable: Vec<i64> = self.data_nodes().filter(|id| !self.is_read_only(*id)).collect();
         let schema = (true, self.bootstrap.schema_replication, 0);
         let schema = (self.regions.group_counts(database).0 == 0).then_some(schema);
@@ -150,7 +156,7 @@ impl IotdbSim {
             let nodes: Vec<i64> =
                 emptiest.into_iter().map(|candidate| candidate.1).take(replicas as usize).collect();
             if nodes.len() < replicas as usize {
-                return Err(format!("too few DataNodes for {replicas} replicas"));
+                return Err(SimulatedRestoreError::TooFewDataNodes { replicas });
             }
             let id = self.regions.0.last().and_then(|region| Some(region.id? + 1));
             Arc::make_mut(&mut self.regions.0).push(Region {

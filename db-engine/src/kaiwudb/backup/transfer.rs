@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 use super::catalog::{PUBLIC, SCRATCH_TABLE};
 use super::sql::{qualify, quote};
 use crate::backup::fingerprint::fnv1a;
-use crate::backup::{DatabaseDefinition, Definitions, ExportUnit, Instruction, TableShape};
+use crate::backup::{
+    DatabaseDefinition, Definitions, ExportUnit, Instruction, TableShape, Unexportable,
+};
 use crate::statement::Statement;
 use crate::topology::{MemberState, Topology};
 
@@ -27,10 +29,10 @@ fn directory(name: &str) -> String {
     format!("{:016x}", fnv1a(name.bytes()))
 }
 
-fn check_directories<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), String> {
+fn check_directories<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), Unexportable> {
     let mut used = BTreeSet::new();
     match names.find(|name| !used.insert(directory(name))) {
-        Some(name) => Err(format!("the name {name} has the same hash as a different name")),
+        Some(name) => Err(Unexportable::HashCollision(name.clone())),
         None => Ok(()),
     }
 }
@@ -39,7 +41,7 @@ fn check_directories<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<
 pub(super) fn units(
     topology: &Topology,
     definitions: &Definitions,
-) -> Result<Vec<ExportUnit>, String> {
+) -> Result<Vec<ExportUnit>, Unexportable> {
     let members = topology.members.iter().filter(|(address, member)| {
         member.state == MemberState::Running && !topology.compute_members.contains(*address)
     });
@@ -49,7 +51,7 @@ pub(super) fn units(
     let unit = |database: &DatabaseDefinition| {
         check_directories(database.tables.iter().map(|table| &table.name))?;
         Ok(ExportUnit {
-            member: members.next().ok_or("no storage node is running")?.clone(),
+            member: members.next().ok_or(Unexportable::NoExporter("storage node"))?.clone(),
             directory: directory(&database.name),
             database: database.name.clone(),
         })

@@ -5,7 +5,7 @@
 
 use super::schema::{self, TaosColumn, TaosTable, TaosType};
 use super::sql;
-use crate::backup::{DatabaseDefinition, ExportUnit, Instruction};
+use crate::backup::{DatabaseDefinition, ExportUnit, Instruction, Unexportable};
 
 const EXPORT: &str = concat!(include_str!("client.sh"), include_str!("export.sh"));
 const IMPORT: &str = concat!(include_str!("client.sh"), include_str!("import.sh"));
@@ -14,7 +14,7 @@ const IMPORT: &str = concat!(include_str!("client.sh"), include_str!("import.sh"
 ///
 /// # Errors
 /// The first table that they cannot export, as a clause.
-pub(super) fn check(database: &DatabaseDefinition) -> Result<(), String> {
+pub(super) fn check(database: &DatabaseDefinition) -> Result<(), Unexportable> {
     let tables = schema::tables(database);
     let lists_tables = listed_tables(database, &tables).is_some();
     for table in &tables {
@@ -31,7 +31,7 @@ pub(super) fn check(database: &DatabaseDefinition) -> Result<(), String> {
         } else {
             continue;
         };
-        return Err(format!("table {} {problem}", sql::path(&database.name, &table.name)));
+        return Err(Unexportable::Table { path: sql::path(&database.name, &table.name), problem });
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use super::cluster::{KEEP_DAYS, TdengineDatabase, WalOptions};
 use super::hosts::Host;
 use super::vgroups::{SimulatedVnode, Vgroup, VnodeStage};
 use crate::placement::replica_map::{Load, LoadError};
+use crate::process::SimulatedRestoreError;
 
 /// A simulated time so far in the future that every running dnode has sent a heartbeat by then.
 const LATER_MS: u64 = u64::MAX / 2;
@@ -22,11 +23,17 @@ impl TdengineSim {
     }
 
     /// Adds a database with empty vgroups and one replica.
-    pub(crate) fn restore_database(&mut self, name: &str, groups: u32) -> Result<(), String> {
+    pub(crate) fn restore_database(
+        &mut self,
+        name: &str,
+        groups: u32,
+    ) -> Result<(), SimulatedRestoreError> {
         let empty = Load { databases: 1, groups: groups.max(1), bytes: 0, partitions: 0 };
         match self.add_databases(empty, &[1], |_| name.to_owned()) {
             Ok(()) | Err(LoadError::HasData) => Ok(()),
-            Err(LoadError::Absent | LoadError::NoCapacity) => Err("Out of dnodes".to_owned()),
+            Err(LoadError::Absent | LoadError::NoCapacity) => {
+                Err(SimulatedRestoreError::OutOfDnodes)
+            }
         }
     }
 

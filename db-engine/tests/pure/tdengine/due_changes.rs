@@ -72,7 +72,11 @@ fn lowest_seed_members_get_mnodes() {
     assert_eq!((statement.mode, changes[1].member.as_ref()), (Mode::LongRunning, Some(&td(2))));
     assert_eq!(statement.text, format!("CREATE MNODE ON DNODE <{}>", td(2)));
     assert_eq!(four_dnodes().with_ids(statement).unwrap().text, "CREATE MNODE ON DNODE 3");
-    assert_eq!(Topology::default().with_ids(statement), Err(td(2)), "the dnode is not listed yet");
+    assert_eq!(
+        Topology::default().with_ids(statement).map_err(|member| member.address),
+        Err(td(2)),
+        "the dnode is not listed yet"
+    );
     assert_eq!(due(&voters(3), &with_mnodes(&[0, 1, 2])), Ok(Vec::new()));
 }
 
@@ -174,7 +178,11 @@ fn changes_stay_pending_while_busy() {
     let why =
         changes[0].condition.check(&busy).and(DatabaseCondition::Idle.check(&busy)).unwrap_err();
     assert!(
-        DatabaseCondition::Idle.check(&busy).unwrap_err().contains("is busy with `drop-dnode`"),
+        DatabaseCondition::Idle
+            .check(&busy)
+            .unwrap_err()
+            .to_string()
+            .contains("is busy with `drop-dnode`"),
         "{why}"
     );
     assert_eq!(due(&voters(2), &busy), Ok(Vec::new()));

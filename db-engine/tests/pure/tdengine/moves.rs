@@ -81,13 +81,22 @@ fn vgroup_with_unknown_or_no_vnodes_has_no_location() {
 fn move_condition_needs_exact_members_and_idle_cluster() {
     let mut topology = topology_at("moving");
     topology.busy.clear();
-    let condition = |group, members: &[u32]| vgroup_move(group, members).condition.check(&topology);
+    let condition = |group, members: &[u32]| {
+        vgroup_move(group, members).condition.check(&topology).map_err(|error| error.to_string())
+    };
     assert_eq!(condition(4, &[3]), Ok(()));
     assert_eq!(condition(4, &[2]), Err("group 4 is still on td-3".to_owned()));
     assert_eq!(condition(3, &[0, 1]), Err("group 3 is still on td-0, td-1, td-2".to_owned()));
     assert!(condition(2, &[0, 1, 3]).unwrap_err().contains("still moving"));
     topology.busy.push("red-vgroup of r1".to_owned());
-    assert!(vgroup_move(4, &[3]).condition.check(&topology).unwrap_err().contains("red-vgroup"));
+    assert!(
+        vgroup_move(4, &[3])
+            .condition
+            .check(&topology)
+            .unwrap_err()
+            .to_string()
+            .contains("red-vgroup")
+    );
 }
 
 #[test]

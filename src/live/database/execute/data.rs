@@ -7,7 +7,7 @@ use db_engine::backup::{Answers, Backups, Instruction, QueryResult, Unanswered};
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
 use db_engine::engine::{CommandOutput, MalformedOutput, Request};
-use db_engine::statement::{Answer, Mode, Statement};
+use db_engine::statement::{Answer, Mode, NotAccepted, Statement};
 use tokio::time::{sleep, timeout};
 
 use crate::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
@@ -56,9 +56,11 @@ pub(crate) enum DataAccessError {
     NoLogin,
     #[error("`{statement}`: no response within {}s", limit.as_secs())]
     Timeout { statement: String, limit: Duration },
-    /// The database rejected a statement, or its response is unusable.
+    /// The database rejected a query, or its response is unusable.
     #[error("{0}")]
     Database(String),
+    #[error(transparent)]
+    NotAccepted(#[from] NotAccepted),
     #[error(transparent)]
     ListPods(#[from] ReadError),
     #[error(transparent)]
@@ -229,7 +231,7 @@ async fn operate(
                     none => none.insert(connect(api, scope, &members, &logins).await?),
                 };
                 if let rejection @ Answer::Refused { .. } = send(session, &statement).await? {
-                    statement.check_accepted(rejection).map_err(DataAccessError::Database)?;
+                    statement.check_accepted(rejection)?;
                 }
             }
             Instruction::Script { text, arguments } => {

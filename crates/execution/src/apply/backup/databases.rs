@@ -47,7 +47,7 @@ pub(super) fn member(worker: &Worker, topology: &Topology) -> Result<MemberHandl
     let process = worker.member.clone().ok_or_else(out_of_order)?;
     let unlisted = || failed(format!("the database does not list {}", process.pod.name));
     let (address, _) = topology.on_host(&process.pod.name).ok_or_else(unlisted)?;
-    let id = topology.running(address).map_err(failed)?.id;
+    let id = topology.running(address).map_err(|error| failed(error.to_string()))?.id;
     Ok(MemberHandle {
         pod: process.pod,
         container: process.container,

@@ -35,7 +35,7 @@ pub fn running_members(
         .filter(|(address, it)| declared.contains(address) || it.regions > 0);
     let members =
         members.map(|(address, _)| topology.running(address).map(|_| host(address).to_owned()));
-    let members = members.collect::<Result<Vec<String>, String>>()?;
+    let members = members.collect::<Result<Vec<String>, _>>().map_err(|error| error.to_string())?;
     if members.is_empty() { Err("no member stores data".to_owned()) } else { Ok(members) }
 }
 

@@ -104,7 +104,9 @@ fn check(
     let beside = if can_rename { "add `--as NAME` to restore beside it" } else { help };
     if part.database != *target {
         let help = if can_rename { "choose a different name for --as" } else { help };
-        engine.check_rename(&part.database, target).map_err(|why| RefusalDraft::new(why, help))?;
+        engine
+            .check_rename(&part.database, target)
+            .map_err(|why| RefusalDraft::new(why.to_string(), help))?;
     }
     let members = running_members(input, cluster)
         .map_err(|why| RefusalDraft::new(why, "run `tsinfra status STACK` for the next step"))?;

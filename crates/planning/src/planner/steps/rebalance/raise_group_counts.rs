@@ -72,7 +72,7 @@ pub fn steps(
         .filter(|(target, configured)| target.desired > configured.desired)
     {
         let database = &context.replica_map.databases[target.database as usize];
-        let change = engine.raise_group_count(database, (configured.desired, target.desired));
+        let change = engine.raise_group_count(database, configured.desired, target.desired);
         let change_name = change.as_ref().map(|change| change.name.clone());
         let step = change
             .and_then(|it| change_database::step(input, cluster, (name, pool), it, after.clone()));
