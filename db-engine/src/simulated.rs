@@ -9,12 +9,11 @@ use crate::engine::{StopDelay, Topology};
 use crate::iotdb::sim::IotdbSim;
 use crate::kaiwudb::sim::KaiwudbSim;
 use crate::placement::replica_map::ReplicaMap;
+pub use crate::placement::replica_map::{Load, LoadError};
+pub use crate::process::{DatabaseProcess, ProcessKind, RemovalReaction, environment, variable};
 use crate::process::{SimulatedRestoreError, Simulation};
 use crate::statement::{Answer, Statement};
 use crate::tdengine::sim::TdengineSim;
-
-pub use crate::placement::replica_map::{Load, LoadError};
-pub use crate::process::{DatabaseProcess, ProcessKind, RemovalReaction, environment, variable};
 
 /// A simulated cluster. Times are milliseconds on any monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

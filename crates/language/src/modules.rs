@@ -28,7 +28,6 @@ use files::ModuleText;
 pub use files::{FILE, ModuleFiles, ReadContext, no_fetch};
 pub use page::reference_page;
 use scope::{BYTES_MAX, ExpressionScope, Inputs};
-
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 use tree::TomlNode;
@@ -36,7 +35,6 @@ use tsinfra_model::wording::summarize_names;
 
 use crate::diagnostics::{Sources, StackError, quoted};
 use crate::findings::ErrorLog;
-
 use crate::syntax::parse_errors;
 
 const DEPTH_MAX: usize = 16;

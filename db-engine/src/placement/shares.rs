@@ -1,8 +1,8 @@
 //! Computes each member's fair share of bytes: proportional to its weight, and limited by its capacity and by zone separation.
 
-use super::gcd;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::gcd;
 use super::layout::{Layout, LayoutMember, MoveRole};
 use super::separation::{Separation, SeparationRule};
 use crate::placement::to_u32;

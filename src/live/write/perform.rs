@@ -8,6 +8,7 @@ mod remove;
 mod update;
 
 use create::create_object;
+pub(crate) use remove::remove;
 use remove::{delete_finished_job, stop_foreign_pod};
 use serde_json::Value;
 use update::Update;
@@ -24,8 +25,6 @@ use crate::plan::actions::{expansion, job, labels, scale, takeover, volume};
 use crate::plan::identity::{self, ClaimOwners};
 use crate::plan::step::Action;
 use crate::world::{StepOutput, WriteError};
-
-pub(crate) use remove::remove;
 
 pub(crate) async fn perform(
     api: &ApiClient,

@@ -5,7 +5,8 @@ use super::imports::{is_within, named_paths};
 use super::source::{PRODUCT, Source, TESTS};
 
 /// The modules that take values and return values.
-const PURE_MODULES: [&str; 15] = ["crates/planning/src/model",
+const PURE_MODULES: [&str; 15] = [
+    "crates/planning/src/model",
     "crates/language/src",
     "crates/model/src/k8s",
     "crates/model/src/wording",

@@ -58,20 +58,19 @@ fn facts_use_no_draft_and_rules_add_no_steps() {
         ".add_idle_wait(",
         ".steps.add",
     ];
-    for (layer, patterns) in [
-        ("facts", &["PlanDraft", "RefusalDraft", "Findings"][..]),
-        ("rules", &additions),
-    ] {
+    for (layer, patterns) in
+        [("facts", &["PlanDraft", "RefusalDraft", "Findings"][..]), ("rules", &additions)]
+    {
         assert_none("only `steps` builds steps", &find_in(&format!("{PLANNER}/{layer}"), patterns));
     }
 }
 
 #[test]
 fn only_rules_refuse() {
-let refusals = [".block(", ".refuse(", "RefusalDraft", "Refusal {"];
-let find = |layer: &str| find_in(&format!("{PLANNER}/{layer}"), &refusals);
-assert!(!find("rules").is_empty(), "the check finds nothing");
-assert_none("move the decision into `rules`", &[find("steps"), find("phases")].concat());
+    let refusals = [".block(", ".refuse(", "RefusalDraft", "Refusal {"];
+    let find = |layer: &str| find_in(&format!("{PLANNER}/{layer}"), &refusals);
+    assert!(!find("rules").is_empty(), "the check finds nothing");
+    assert_none("move the decision into `rules`", &[find("steps"), find("phases")].concat());
 }
 
 #[test]

@@ -100,9 +100,9 @@ pub fn evaluate(until: &Until, observed: &Observed) -> StepProgress {
             join_progress(cluster, addresses, leaderless.as_deref(), observed)
         }
         Until::Expanded { claim, size } => expansion::progress(claim, size, observed),
-        Until::Database { cluster, fact } => {
-            database_progress(cluster, observed, |topology| Some(fact.check(topology).err()?.to_string()))
-        }
+        Until::Database { cluster, fact } => database_progress(cluster, observed, |topology| {
+            Some(fact.check(topology).err()?.to_string())
+        }),
         // Pod readiness is not enough: a pod is ready before its member has caught up.
         Until::MemberRejoined { object, uid, cluster, address, since } => {
             match why_not_replaced(object, uid, observed) {
@@ -297,7 +297,8 @@ fn why_not_replaced(pod: &ObjectKey, uid: &str, observed: &Observed) -> Option<S
 /// the status from before the restart.
 fn why_not_rejoined(topology: &Topology, address: &str, since: Option<&str>) -> Option<String> {
     match topology.running(address) {
-        Err(why) => Some(why.to_string()), Ok(member) if since.is_some() && member.since.as_deref() == since => {
+        Err(why) => Some(why.to_string()),
+        Ok(member) if since.is_some() && member.since.as_deref() == since => {
             Some(format!("the database has not detected the restart of {} yet", host(address)))
         }
         Ok(_) => topology.busy_reason(),

@@ -1,11 +1,10 @@
 //! Rejects a `pod.patch` that changes what the database or tsinfra depends on, or that produces an incomplete container.
 
-use crate::names;
-use db_engine::workload::variables::why_reserved;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::{ClusterSpec, PoolSpec, VolumeContent};
 use db_engine::drivers::driver;
+use db_engine::workload::variables::why_reserved;
 use db_engine::workload::{MEMBER_CONTAINERS, Workload};
 use serde_json::Value;
 use tsinfra_model::k8s::object::{LABEL_HOSTNAME, LABEL_ZONE};
@@ -14,6 +13,7 @@ use tsinfra_model::stack::{Cluster, Pool, Stack, is_within};
 
 use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
+use crate::names;
 
 const ADDRESS: &str = "remove the key. Members find each other by the DNS names of their pods";
 const LIFECYCLE: &str = "remove the key. tsinfra depends on how members start and stop";

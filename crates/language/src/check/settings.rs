@@ -1,10 +1,10 @@
 //! Checks the database settings that a stack passes through to the engine. Rejects settings that tsinfra manages itself, and
 //! names or values that cannot be written to the engine's configuration.
 
-use db_engine::engine::InvalidSetting;
 use std::collections::BTreeMap;
 
 use db_engine::drivers::driver;
+use db_engine::engine::InvalidSetting;
 use db_engine::secret::SecretKey;
 use tsinfra_model::stack::{Cluster, Stack};
 
