@@ -4,6 +4,7 @@ pub mod timeouts;
 pub mod refusal;
 pub mod findings;
 pub mod model;
+mod model_queries;
 pub mod input;
 pub mod draft_steps;
 pub mod draft;
@@ -143,7 +144,7 @@ fn select(
         });
     }
     if plan.purpose == PlanPurpose::Apply {
-        plan.missing = down_members::find(input, &plan, (selection, &parts));
+        plan.missing = down_members::find(input, &plan, selection, &parts);
     }
     plan.inventory = state::intent(input, &plan, &parts);
     plan

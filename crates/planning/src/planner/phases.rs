@@ -4,16 +4,16 @@
 mod maintenance;
 pub mod operation;
 
+use crate::planner::model::pool::PoolModel;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::Role;
-use db_engine::drivers::driver;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 
-use crate::desired::{DesiredCluster, DesiredPool, unattended};
+use crate::desired::unattended;
 use crate::planner::draft::{
     PlanDraft, after_namespace, after_reconcile, create_id, delete_id, join_id, ready_id,
     reconcile_ids,
@@ -57,10 +57,8 @@ use crate::planner::steps::waits::{
     join_steps, {self},
 };
 
-type NamedCluster<'a> = (&'a str, &'a DesiredCluster);
-
 fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    let clusters = || input.desired.clusters.iter().map(|(name, it)| (name.as_str(), it));
+    let clusters = || input.model.clusters.iter();
     pool::supporting_objects(input, plan);
     // An interrupted scale-in comes first: a new one reuses its steps for the members that have already stopped.
     let kept_members = leftover_claims::clean_up(input, plan);
@@ -143,17 +141,17 @@ fn store_stack_first(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 fn move_regions(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    cluster: NamedCluster<'_>,
+    cluster: &ClusterModel<'_>,
     evacuation: Option<EvacuationForecast>,
 ) {
     if let Some(moves) = redistribute::steps(input, plan, cluster, evacuation) {
-        plan.steps.order_after(empty_members::removal_statements(plan, cluster.0), moves);
+        plan.steps.order_after(empty_members::removal_statements(plan, cluster.name), moves);
     }
 }
 
 /// Puts the migration speed limit in effect for every move of a cluster.
-fn limit_moves(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: NamedCluster<'_>) {
-    let moves = plan.moves.get(cluster.0).cloned().unwrap_or_default();
+fn limit_moves(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
+    let moves = plan.moves.get(cluster.name).cloned().unwrap_or_default();
     let limit = limit_migration::steps(input, plan, cluster, &moves);
     plan.steps.order_after(moves, limit);
 }
@@ -167,7 +165,7 @@ fn clear_stall(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterMod
     let is_repair =
         matches!(input.operation, Operation::Repair { .. } | Operation::FinishReplacement);
     if (!waiting.is_empty() || is_repair || plan.converges(input))
-        && let Some(clearing) = clear_stall::steps(input, plan, cluster.name, cluster)
+        && let Some(clearing) = clear_stall::steps(input, plan, cluster)
     {
         plan.steps.order_after(waiting, clearing.last().cloned());
     }
@@ -177,72 +175,64 @@ fn clear_stall(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterMod
 fn change_cluster(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): NamedCluster<'_>,
+    cluster: &ClusterModel<'_>,
     replacement: Option<&MemberReplacement<'_>>,
 ) -> Option<EvacuationForecast> {
-    change_database::add_password_step(input, plan, name, cluster);
-    admit_members::steps(input, plan, name, cluster);
+    change_database::add_password_step(input, plan, cluster);
+    admit_members::steps(input, plan, cluster);
     // Statements may need the new members, and the members that are about to be removed.
     let staying = cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
-    let joined = staying.flat_map(|pool| join_steps(name, pool)).collect();
-    let joined = initial_password::set(input, plan, (name, cluster), joined);
+    let joined = staying.flat_map(|pool| join_steps(pool)).collect();
+    let joined = initial_password::set(input, plan, cluster, joined);
     // A declared TTL would hide restored rows, so the statements of a restored cluster wait for the next plan.
-    if !matches!(cluster_restore(input, name), ClusterRestore::Due(..)) {
-        change_database::steps(input, plan, (name, cluster), joined.clone());
+    if !matches!(cluster_restore(input, cluster.name), ClusterRestore::Due(..)) {
+        change_database::steps(input, plan, cluster, joined.clone());
     }
-    plan.findings.merge(versions::check(input, name, cluster));
-    let evacuation = redistribute::forecast_evacuation(input, plan, (name, cluster));
+    plan.findings.merge(versions::check(input, cluster));
+    let evacuation = redistribute::forecast_evacuation(input, plan, cluster);
     let can_empty = evacuation.as_ref().is_some_and(|it| it.can_empty);
-    let retired = if retired_pools::is_deferred(input, name, cluster) {
+    let retired = if retired_pools::is_deferred(input, cluster) {
         Vec::new()
     } else {
-        retired_pools::pools(input, name, cluster)
+        retired_pools::pools(input, cluster)
     };
     let retiring: Vec<ShrinkingPool<'_>> =
-        retired.iter().filter_map(|pool| ShrinkingPool::new(input, name, pool)).collect();
-    let replacement = replacement.filter(|it| it.failed.name == name);
+        retired.iter().filter_map(|pool| ShrinkingPool::new(input, cluster, pool)).collect();
+    let replacement = replacement.filter(|it| it.failed.cluster.name == cluster.name);
     let mut reserved = replacement.map(|it| it.reserved_ids(plan)).unwrap_or_default();
-    reserved.extend(impossible_waits(input, (name, cluster), &retiring));
+    reserved.extend(impossible_waits(input, cluster, &retiring));
     if cluster.pools.iter().any(|pool| is_touched(input, plan, pool)) {
-        change_pools(input, plan, (name, cluster), &reserved, can_empty);
+        change_pools(input, plan, cluster, &reserved, can_empty);
     } else {
-        finish_interrupted(input, plan, (name, cluster), &reserved);
+        finish_interrupted(input, plan, cluster, &reserved);
     }
     plan.steps.reserve(reserved);
-    bootstrap(input, plan, (name, cluster));
+    bootstrap(input, plan, cluster);
     for pool in &cluster.pools {
-        plan.findings.merge(rollout::note_ignored_limit(input, &plan.changes, name, pool));
-        join::note_unreachable_voter(input, plan, name, pool);
+        plan.findings.merge(rollout::note_ignored_limit(input, &plan.changes, pool));
+        join::note_unreachable_voter(input, plan, pool);
     }
     if !retired.is_empty() {
         // The remaining pools receive the data, so all their changes come first. The database drains one member at a time.
-        retire_pool::wait_for_receivers(input, plan, (name, cluster));
-        let mut after = waits::last_statements(plan, name);
-        after.extend(cluster.pools.iter().flat_map(|pool| join_steps(name, pool)));
+        retire_pool::wait_for_receivers(input, plan, cluster);
+        let mut after = waits::last_statements(plan, cluster.name);
+        after.extend(cluster.pools.iter().flat_map(|pool| join_steps(pool)));
         for pool in &retiring {
-            after.extend(retire_pool::drain_members(
-                input,
-                plan,
-                (cluster, pool),
-                &after,
-                can_empty,
-            ));
+            after.extend(retire_pool::drain_members(input, plan, pool, &after, can_empty));
         }
     }
     plan.steps.reserve(BTreeSet::new());
     // Clients must not reach a database that still accepts the default password.
-    let (opening, secured) = initial_password::before_clients(input, plan, (name, cluster));
+    let (opening, secured) = initial_password::before_clients(input, plan, cluster);
     plan.steps.order_after(opening, secured);
     // Clients must not reach a database whose restore is not verified.
-    let has_login = joined.into_iter().chain([login_id(name)]).collect();
-    if let Some((opening, verified)) = restore::cluster(input, plan, (name, cluster), has_login) {
+    let has_login = joined.into_iter().chain([login_id(cluster.name)]).collect();
+    if let Some((opening, verified)) = restore::cluster(input, plan, cluster, has_login) {
         plan.steps.order_after([opening], [verified]);
     }
     // A value that a member rejects must not reach a pod template, where it would keep new pods from starting.
-    let sent = cluster
-        .pools
-        .iter()
-        .filter_map(|pool| set_online::steps(input, plan, (name, cluster), pool));
+    let sent =
+        cluster.pools.iter().filter_map(|pool| set_online::steps(input, plan, cluster, pool));
     let sent: Vec<StepId> = sent.collect();
     plan.steps.order_after(
         cluster.pools.iter().map(|pool| StepName::Update(&pool.stateful_set).into()),
@@ -261,14 +251,16 @@ fn change_cluster(
 /// the same failed node, and would then never become ready.
 fn impossible_waits<'a>(
     input: &PlanInput<'_>,
-    (name, cluster): NamedCluster<'_>,
+    cluster: &ClusterModel<'_>,
     shrinking: impl IntoIterator<Item = &'a ShrinkingPool<'a>>,
 ) -> BTreeSet<StepId> {
     let is_forced = shrinking.into_iter().any(|pool| drain::forces_removal(input, pool));
     let failed = cluster.pools.iter().filter(|pool| {
         is_forced && (0..pool.replicas()).any(|it| nodes::is_lost_with_node(input, pool, it))
     });
-    failed.flat_map(|pool| [ready_id(&pool.stateful_set), join_id(name, &pool.name)]).collect()
+    failed
+        .flat_map(|pool| [ready_id(&pool.stateful_set), join_id(cluster.name, &pool.name)])
+        .collect()
 }
 
 /// When all members restart at once, all pools share one wait for an idle database. Returns its ID if a later pool adds it.
@@ -285,24 +277,24 @@ fn shared_idle_wait<'a>(
 fn finish_interrupted(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): NamedCluster<'_>,
+    cluster: &ClusterModel<'_>,
     reserved: &BTreeSet<StepId>,
 ) {
     let pools = cluster.pools.iter().filter(|pool| !members::is_rolled_out(input, pool));
     let restarts: Vec<RollingRestart<'_>> =
-        pools.filter_map(|pool| RollingRestart::find(input, (name, pool), None)).collect();
+        pools.filter_map(|pool| RollingRestart::find(input, cluster, pool, None)).collect();
     for (index, restart) in restarts.iter().enumerate() {
-        let shared = shared_idle_wait(input, name, restarts[index + 1..].iter());
+        let shared = shared_idle_wait(input, cluster.name, restarts[index + 1..].iter());
         plan.steps.reserve(reserved.iter().cloned().chain(shared).collect());
         let earlier = restarts[..index].iter().filter(|it| it.can_run());
         let peers = earlier.filter(|it| are_peers(cluster, restart.pool, it.pool));
         let ready = peers.map(|it| ready_id(&it.pool.stateful_set).if_planned());
-        restart.steps(input, plan, ready.chain([login_id(name)]).collect());
+        restart.steps(input, plan, ready.chain([login_id(cluster.name)]).collect());
     }
     plan.steps.reserve(reserved.clone());
     plan.findings.merge(rollout::note_unready_members(input, cluster));
-    join::wait_for_starting_members(input, plan, (name, cluster));
-    join::wait_for_missing_members(input, plan, name, cluster);
+    join::wait_for_starting_members(input, plan, cluster);
+    join::wait_for_missing_members(input, plan, cluster);
 }
 
 /// Plans the changes to a cluster's pools, control pools first. Other pools may start in parallel, but restart one at a time,
@@ -310,29 +302,31 @@ fn finish_interrupted(
 fn change_pools(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): NamedCluster<'_>,
+    cluster: &ClusterModel<'_>,
     reserved: &BTreeSet<StepId>,
     can_empty: bool,
 ) {
     // An unchanged pool may still be recovering from an interrupted restart. Its quorum peers wait for it, and it waits for none
     // of them. The same applies to a pool with orphaned pods. A pool that lacks members precedes all others.
-    let lacking =
-        cluster.pools.iter().filter(|it| !quorum::members_to_restore(input, name, it).is_empty());
+    let lacking = cluster
+        .pools
+        .iter()
+        .filter(|it| !quorum::members_to_restore(input, cluster.name, it).is_empty());
     let lacking: BTreeSet<&ObjectKey> = lacking.map(|pool| &pool.stateful_set).collect();
-    let lacks_members = |pool: &DesiredPool| lacking.contains(&pool.stateful_set);
-    let is_unstable = |pool: &&DesiredPool| {
+    let lacks_members = |pool: &PoolModel<'_>| lacking.contains(&pool.stateful_set);
+    let is_unstable = |pool: &&PoolModel<'_>| {
         !is_touched(input, plan, pool) && !members::is_rolled_out(input, pool)
             || orphans::has_any(input, pool)
             || lacks_members(pool)
     };
-    let recovering: Vec<&DesiredPool> = cluster.pools.iter().filter(is_unstable).collect();
+    let recovering: Vec<&PoolModel<'_>> = cluster.pools.iter().filter(is_unstable).collect();
     let is_recovering =
-        |pool: &DesiredPool| recovering.iter().any(|it| it.stateful_set == pool.stateful_set);
-    let at_once = needs_full_restart(input, name);
-    let pools = members::pools_in_change_order(input, name, cluster);
+        |pool: &PoolModel<'_>| recovering.iter().any(|it| it.stateful_set == pool.stateful_set);
+    let at_once = needs_full_restart(input, cluster.name);
+    let pools = members::pools_in_change_order(input, cluster);
     let operations: Vec<PoolOperation<'_>> =
-        pools.iter().map(|pool| PoolOperation::choose(input, plan, (name, pool))).collect();
-    let mut before: Vec<&DesiredPool> = Vec::new();
+        pools.iter().map(|pool| PoolOperation::choose(input, plan, cluster, pool)).collect();
+    let mut before: Vec<&PoolModel<'_>> = Vec::new();
     for (index, pool) in pools.iter().copied().enumerate() {
         let restarts = has_operation(plan, pool, ChangeOperation::Update)
             || members::is_restart_requested(input, pool);
@@ -343,7 +337,7 @@ fn change_pools(
                 && !(lacks_members(pool) && lacks_members(other));
             // Running control members restart only when every region has a leader, which may need these members.
             let is_needed_first = other.role == Role::Control
-                && members::has_stopped_members(input, name, pool)
+                && members::has_stopped_members(pool)
                 && has_operation(plan, pool, ChangeOperation::Create);
             !(is_later && are_peers(cluster, pool, other) || is_needed_first)
         });
@@ -360,15 +354,15 @@ fn change_pools(
         let shrinks = members::shrinks(input, pool);
         let changed = pools[..index].iter().filter(|it| shrinks && is_touched(input, plan, it));
         let mut after = after_namespace(&pool.stateful_set);
-        after.extend([login_id(name), split_id(name)]);
+        after.extend([login_id(cluster.name), split_id(cluster.name)]);
         if shrinks {
-            after.extend(waits::last_statements(plan, name));
+            after.extend(waits::last_statements(plan, cluster.name));
         }
         // No pod may start with the previous certificates.
         let secrets = pool.dependencies.iter().filter(|it| it.kind == Kind::Secret);
         after.extend(secrets.flat_map(after_reconcile));
         if !at_once {
-            after.extend(earlier.chain(awaited).chain(changed).flat_map(|it| join_steps(name, it)));
+            after.extend(earlier.chain(awaited).chain(changed).flat_map(|it| join_steps(it)));
             // Members cannot start without their Services, Secrets and volumes.
             after.extend(pool.dependencies.iter().flat_map(after_reconcile));
             let tiers = pool.tiers.iter().map(|tier| StepId::from(StepName::Volumes(tier)));
@@ -376,11 +370,15 @@ fn change_pools(
         }
         let later = || operations[index + 1..].iter();
         let mut reserved = reserved.clone();
-        reserved.extend(shared_idle_wait(input, name, later().filter_map(PoolOperation::restart)));
+        reserved.extend(shared_idle_wait(
+            input,
+            cluster.name,
+            later().filter_map(PoolOperation::restart),
+        ));
         let shrinking = later().filter_map(PoolOperation::shrinking);
-        reserved.extend(impossible_waits(input, (name, cluster), shrinking));
+        reserved.extend(impossible_waits(input, cluster, shrinking));
         plan.steps.reserve(reserved);
-        operations[index].steps(input, plan, (name, cluster, pool), after, can_empty);
+        operations[index].steps(input, plan, cluster, pool, after, can_empty);
         if pool.role == Role::Control || restarts || is_recreated || orphans::has_any(input, pool) {
             before.push(pool);
         }
@@ -388,41 +386,40 @@ fn change_pools(
     if at_once {
         // After a full restart, no pool is reported as running without the others.
         let ready = pools.iter().map(|pool| ready_id(&pool.stateful_set).if_planned());
-        plan.steps.order_after(pools.iter().map(|pool| join_id(name, &pool.name)), ready);
+        plan.steps.order_after(pools.iter().map(|pool| join_id(cluster.name, &pool.name)), ready);
     }
 }
 
-fn is_touched(input: &PlanInput<'_>, plan: &PlanDraft, pool: &DesiredPool) -> bool {
+fn is_touched(input: &PlanInput<'_>, plan: &PlanDraft, pool: &PoolModel<'_>) -> bool {
     plan.changes.contains_key(&pool.stateful_set) || members::is_restart_requested(input, pool)
 }
 
-fn has_operation(plan: &PlanDraft, pool: &DesiredPool, operation: ChangeOperation) -> bool {
+fn has_operation(plan: &PlanDraft, pool: &PoolModel<'_>, operation: ChangeOperation) -> bool {
     plan.changes.get(&pool.stateful_set).is_some_and(|change| change.operation == operation)
 }
 
-fn are_peers(cluster: &DesiredCluster, pool: &DesiredPool, other: &DesiredPool) -> bool {
+fn are_peers(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>, other: &PoolModel<'_>) -> bool {
     pool.stateful_set != other.stateful_set
         && cluster.quorum_peers(pool).any(|peer| peer.stateful_set == other.stateful_set)
 }
 
 /// Plans the start of a new or stopped cluster. The seed pool starts first, and the other pools join through it.
-fn bootstrap(input: &PlanInput<'_>, plan: &mut PlanDraft, (name, cluster): NamedCluster<'_>) {
+fn bootstrap(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     let Some(seeds) = cluster.seed_pool() else { return };
-    let sets = || cluster.pools.iter().map(|pool| &pool.stateful_set);
+    let sets = || cluster.sets();
     // New pools of a stopped cluster join through the seed pool. `--target` then includes that pool.
-    if driver(cluster.database.engine).info().joins_through_seed_pool
-        && bootstrap::seeds_are_stopped(input, name, cluster)
+    if cluster.engine.info().joins_through_seed_pool && bootstrap::seeds_are_stopped(input, cluster)
     {
         let new = sets().filter(|set| input.observed.claims_of(set).next().is_none());
         plan.steps.order_after(new.map(create_id), [create_id(&seeds.stateful_set).if_planned()]);
     }
-    let Some(done) = bootstrap_cluster::steps(input, plan, (name, cluster), seeds) else { return };
+    let Some(done) = bootstrap_cluster::steps(input, plan, cluster, seeds) else { return };
     // Other pools cannot join before the bootstrap, and no member becomes ready.
     let others = sets().filter(|set| **set != seeds.stateful_set).map(create_id);
     plan.steps.order_after(others.chain([ready_id(&seeds.stateful_set)]), [done]);
     // Statements require an idle database.
-    let replicated = bootstrap_cluster::wait_for_replication(input, plan, (name, seeds));
-    plan.steps.order_after(waits::last_statements(plan, name), replicated);
+    let replicated = bootstrap_cluster::wait_for_replication(plan, cluster, seeds);
+    plan.steps.order_after(waits::last_statements(plan, cluster.name), replicated);
 }
 
 fn replace(input: &PlanInput<'_>, plan: &mut PlanDraft, replacement: &MemberReplacement<'_>) {
@@ -442,7 +439,7 @@ fn prepare_directories(input: &PlanInput<'_>, plan: &mut PlanDraft) -> BTreeSet<
     }
     // No member starts or restarts before all new directories of its cluster are prepared, so that an unusable directory is found
     // while there is nothing to undo.
-    for cluster in input.desired.clusters.values() {
+    for cluster in &input.model.clusters {
         let tiers = cluster.pools.iter().flat_map(|pool| &pool.tiers);
         let before = tiers.map(|tier| StepId::from(StepName::Directories(tier)).if_planned());
         let sets = cluster.pools.iter().flat_map(|pool| reconcile_ids(&pool.stateful_set));

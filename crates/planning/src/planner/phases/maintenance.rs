@@ -50,7 +50,7 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             continue;
         }
         let refusals = plan.findings.refusals.len();
-        if !vacate::recover(input, plan, (node, cluster), residents)
+        if !vacate::recover(input, plan, node, cluster, residents)
             || plan.findings.refusals.len() > refusals
         {
             continue;
@@ -68,7 +68,7 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
                 (is_next || !is_resumed).then(|| Relocation::new(input, plan, *resident));
             match relocation.flatten() {
                 Some(relocation) if is_next => {
-                    relocate(input, plan, (resident, &relocation), restarted.clone())
+                    relocate(input, plan, resident, &relocation, restarted.clone())
                 }
                 _ => later.push(resident.member.key.name.as_str()),
             }
@@ -105,10 +105,11 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 fn relocate(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (resident, relocation): (&Resident<'_>, &Relocation<'_>),
+    resident: &Resident<'_>,
+    relocation: &Relocation<'_>,
     mut after: BTreeSet<StepId>,
 ) {
-    let cluster = (resident.cluster.name, resident.cluster.desired);
+    let cluster = resident.cluster;
     if relocation.removes_member() {
         after = [vacate::wait_before_drain(plan, resident.cluster, after)].into();
     }

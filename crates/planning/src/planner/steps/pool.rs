@@ -1,5 +1,8 @@
 //! Decides whether each pool is scaled in, started, updated or recovered, and adds the steps that create and update objects.
 
+use super::stateful_set::Completion;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -8,7 +11,6 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{Change, ChangeOperation};
 
-use crate::desired::{DesiredCluster, DesiredPool};
 use crate::planner::draft::{PlanDraft, after_namespace, after_reconcile, create_id, update_id};
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::departures::ShrinkingPool;
@@ -22,27 +24,21 @@ use crate::planner::steps::restart::recreate_set;
 use crate::planner::steps::restart::rolling_restart::RollingRestart;
 use crate::planner::steps::scale_in::shrink_pool;
 use crate::planner::steps::{repairs, stateful_set, waits};
-use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 /// Adds the steps that create and update objects other than StatefulSets, and a wait for the volumes of each storage tier.
 pub fn supporting_objects(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    let sets: BTreeSet<&ObjectKey> = input
-        .desired
-        .clusters
-        .values()
-        .flat_map(|c| &c.pools)
-        .map(|pool| &pool.stateful_set)
-        .collect();
     let plain: Vec<(ObjectKey, Change)> = plan
         .changes
         .iter()
         // `reclaim_policy` re-creates StorageClasses.
-        .filter(|(key, change)| !sets.contains(key) && change.operation != ChangeOperation::Replace)
+        .filter(|(key, change)| {
+            input.model.pool(key).is_none() && change.operation != ChangeOperation::Replace
+        })
         .map(|(key, change)| (key.clone(), change.clone()))
         .collect();
     for (key, change) in plain {
-        let completion = (Until::Accepted, API_TIMEOUT_SECONDS);
-        add_change_step(input, plan, (&key, &change), after_namespace(&key), completion, false);
+        let completion = Completion::quick(Until::Accepted);
+        add_change_step(input, plan, &key, &change, after_namespace(&key), completion, false);
     }
     for (tier, objects) in &input.desired.tiers {
         let title =
@@ -68,7 +64,8 @@ impl<'a> PoolOperation<'a> {
     pub fn choose(
         input: &PlanInput<'a>,
         plan: &PlanDraft,
-        (name, pool): (&'a str, &'a DesiredPool),
+        cluster: &'a ClusterModel<'a>,
+        pool: &'a PoolModel<'a>,
     ) -> Self {
         let set = &pool.stateful_set;
         let Some(change) = plan.changes.get(set).cloned() else {
@@ -77,19 +74,19 @@ impl<'a> PoolOperation<'a> {
             return if is_stable {
                 Self::Nothing
             } else {
-                Self::Recover(RollingRestart::find(input, (name, pool), None))
+                Self::Recover(RollingRestart::find(input, cluster, pool, None))
             };
         };
-        if let Some(shrinking) = ShrinkingPool::new(input, name, pool) {
+        if let Some(shrinking) = ShrinkingPool::new(input, cluster, pool) {
             return Self::ScaleIn(change, shrinking);
         }
-        if partial_join::is_partial_start(input, (name, pool), &change) {
+        if partial_join::is_partial_start(input, pool, &change) {
             return Self::PartialStart(change);
         }
         // An earlier restart may be unfinished even if this change restarts nothing.
         let restarts = change.fields.iter().any(|field| restarts_members(input, set, field));
         let because = restarts.then(|| change.reason.clone());
-        Self::Apply(change, RollingRestart::find(input, (name, pool), because))
+        Self::Apply(change, RollingRestart::find(input, cluster, pool, because))
     }
 
     pub fn restart(&self) -> Option<&RollingRestart<'a>> {
@@ -108,37 +105,38 @@ impl<'a> PoolOperation<'a> {
         &self,
         input: &PlanInput<'_>,
         plan: &mut PlanDraft,
-        (name, cluster, pool): (&str, &DesiredCluster, &DesiredPool),
+        cluster: &ClusterModel<'_>,
+        pool: &PoolModel<'_>,
         after: BTreeSet<StepId>,
         can_empty: bool,
     ) {
         let (set, restarts) = (&pool.stateful_set, self.restart().is_some_and(|it| it.can_run()));
         let synced = Until::ControllerSynced { object: set.clone() };
-        let is_queryable =
-            || pool.role != Role::Control || database::is_queryable(input, name, cluster);
+        let is_queryable = || pool.role != Role::Control || database::is_queryable(input, cluster);
         match self {
             Self::Nothing => return,
             Self::ScaleIn(change, shrinking) => {
-                shrink_pool::steps(input, plan, (cluster, shrinking), change, &after, can_empty);
+                shrink_pool::steps(input, plan, shrinking, change, &after, can_empty);
                 plan.findings.merge(rollout::note_deferred_rollout(input, pool));
             }
             Self::PartialStart(change) => {
-                let completion = (synced, API_TIMEOUT_SECONDS);
-                add_change_step(input, plan, (set, change), after, completion, false);
+                let completion = Completion::quick(synced);
+                add_change_step(input, plan, set, change, after, completion, false);
                 plan.findings.merge(rollout::note_deferred_rollout(input, pool));
                 partial_join::note_skipped_members(input, plan, pool);
                 if is_queryable() {
-                    partial_join::wait_for_survivors(input, plan, name, pool);
+                    partial_join::wait_for_survivors(input, plan, cluster, pool);
                 }
                 return;
             }
             Self::Apply(change, restart) => {
                 let rolled_out =
                     Until::RolledOut { object: set.clone(), replicas: pool.replicas() };
+                let until = if restarts { synced } else { rolled_out };
                 let completion =
-                    (if restarts { synced } else { rolled_out }, durations::ready_seconds(pool));
+                    Completion { until, timeout_seconds: durations::ready_seconds(pool) };
                 let applied =
-                    add_change_step(input, plan, (set, change), after, completion, restarts);
+                    add_change_step(input, plan, set, change, after, completion, restarts);
                 if let Some(restart) = restart {
                     restart.steps(input, plan, applied.into_iter().collect());
                 }
@@ -148,7 +146,7 @@ impl<'a> PoolOperation<'a> {
                     restart.steps(input, plan, after.clone());
                 }
                 if !restarts {
-                    if partial_join::skip_lost_members(input, plan, (name, cluster), pool) {
+                    if partial_join::skip_lost_members(input, plan, cluster, pool) {
                         return;
                     }
                     waits::wait_rolled_out(plan, pool, pool.replicas(), waits::NEEDED_LATER, after);
@@ -157,7 +155,7 @@ impl<'a> PoolOperation<'a> {
         }
         if is_queryable() {
             let because = "a pod can be ready before it has joined the database";
-            waits::wait_joined(input, plan, name, pool, because);
+            waits::wait_joined(input, plan, pool, because);
         }
     }
 }
@@ -166,23 +164,18 @@ impl<'a> PoolOperation<'a> {
 fn add_change_step(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (key, change): (&ObjectKey, &Change),
+    key: &ObjectKey,
+    change: &Change,
     after: BTreeSet<StepId>,
-    (until, timeout_seconds): (Until, u64),
+    completion: Completion,
     restarts_follow: bool,
 ) -> Option<StepId> {
     let object = input.desired.objects.get(key)?;
     let live = input.observed.objects.get(key);
-    if let (ChangeOperation::Replace, Some(live)) = (change.operation, live) {
-        let completion = (until, timeout_seconds);
-        return Some(recreate_set::steps(
-            input,
-            plan,
-            (key, object, live),
-            change,
-            after,
-            completion,
-        ));
+    if let (ChangeOperation::Replace, Some(pool), Some(live)) =
+        (change.operation, input.model.pool(key), live)
+    {
+        return Some(recreate_set::steps(input, plan, pool, live, change, after, completion));
     }
     let orphaned = orphans::for_stateful_set(input, key);
     let first = orphaned.first().map(|(_, pod)| &*pod.value);
@@ -229,7 +222,8 @@ fn add_change_step(
         expects.extend(ready.map(|object| Expect::Ready { object }));
         expects.extend(database::expect_still_unready(input, key));
     }
+    let Completion { until, timeout_seconds } = completion;
     let step = Step::immediate(action, title, because, after, timeout_seconds);
     let step = Step { expects, until, risk, repair, ..step };
-    Some(stateful_set::add_step(input, plan, (key, id), step))
+    Some(stateful_set::add_step(input, plan, key, id, step))
 }

@@ -1,5 +1,6 @@
 //! Decides whether a new step repairs the stack as it was last applied. Every other step is a change.
 
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
@@ -13,7 +14,7 @@ use tsinfra_model::observed::certificates::served::ANNOTATION_PREVIOUS_EXPIRY;
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 use tsinfra_model::stack::Repair;
 
-use crate::desired::{DesiredPool, certificates};
+use crate::desired::certificates;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::members;
 use crate::planner::findings::Changes;
@@ -46,7 +47,7 @@ pub fn of_update(
 pub fn of_restart(
     input: &PlanInput<'_>,
     plan: &PlanDraft,
-    pool: &DesiredPool,
+    pool: &PoolModel<'_>,
     pod: &LiveObject,
 ) -> Option<Repair> {
     if plan.renewals.contains(&pool.stateful_set) {
@@ -60,7 +61,7 @@ pub fn of_restart(
 pub fn of_recovery(
     input: &PlanInput<'_>,
     plan: &PlanDraft,
-    pool: &DesiredPool,
+    pool: &PoolModel<'_>,
     pod: &LiveObject,
 ) -> Option<Repair> {
     let responds = input.model.pool(&pool.stateful_set).is_some_and(|pool| pool.topology.is_some());
@@ -95,7 +96,7 @@ fn was_applied(input: &PlanInput<'_>, plan: &PlanDraft, key: &ObjectKey) -> bool
 
 /// True if a restart gives a pod nothing new: its StatefulSet does not change, and no rollout is
 /// unfinished.
-fn keeps_template(input: &PlanInput<'_>, plan: &PlanDraft, pool: &DesiredPool) -> bool {
+fn keeps_template(input: &PlanInput<'_>, plan: &PlanDraft, pool: &PoolModel<'_>) -> bool {
     !plan.changes.contains_key(&pool.stateful_set) && !members::is_rolling(input, pool)
 }
 

@@ -5,9 +5,7 @@ use tsinfra_model::plan::step::{Step, StepId, Until};
 
 use crate::planner::draft::{PlanDraft, create_id, update_id};
 use crate::planner::facts::membership::bootstrap;
-use crate::planner::facts::membership::dead_member::{
-    DeadMember, ReplacementWork, {self},
-};
+use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementWork};
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::input::PlanInput;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
@@ -22,19 +20,22 @@ pub fn replaced_member<'a>(input: &PlanInput<'a>) -> Option<(DeadMember<'a>, Rep
 pub fn add_step(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (set, id): (&ObjectKey, StepId),
+    set: &ObjectKey,
+    id: StepId,
     mut step: Step,
 ) -> StepId {
-    let Some((name, cluster, pool)) = input.desired.pool_of(set) else {
+    let Some((cluster, pool)) = input.model.cluster_and_pool(set) else {
         return plan.add_step(id, step);
     };
     // No member becomes ready before the bootstrap.
     if cluster.seed_pool().is_some_and(|seeds| seeds.stateful_set == *set)
-        && bootstrap::pending_statement(input, name, cluster).is_some()
+        && bootstrap::pending_statement(input, cluster).is_some()
     {
         step.until = Until::Started { object: set.clone(), replicas: pool.replicas() };
     }
-    if let Some((failed, _)) = replaced_member(input).filter(|(it, _)| it.name == name) {
+    if let Some((failed, _)) =
+        replaced_member(input).filter(|(it, _)| it.cluster.name == cluster.name)
+    {
         // The failed member's new volumes are created only after that member is deleted.
         step.after = plan.steps.expand_milestones(step.after);
         for volume in free_volumes::awaited_volumes(input, failed.pool, failed.ordinal) {
@@ -42,11 +43,24 @@ pub fn add_step(
         }
         // The pool does not become ready before the replacement, which follows this step unless the pool shrinks.
         if id == update_id(&failed.pool.stateful_set)
-            && dead_member::live_replicas(input, set).unwrap_or(0) <= i64::from(pool.replicas())
+            && pool.live_replicas() <= i64::from(pool.replicas())
         {
             step.until = Until::ControllerSynced { object: set.clone() };
             step.timeout_seconds = API_TIMEOUT_SECONDS;
         }
     }
     plan.add_step(id, step)
+}
+
+/// The condition that completes a step, and how long the step may wait for it.
+pub struct Completion {
+    pub until: Until,
+    pub timeout_seconds: u64,
+}
+
+impl Completion {
+    /// A completion that needs only the Kubernetes API, and starts no member.
+    pub fn quick(until: Until) -> Self {
+        Self { until, timeout_seconds: API_TIMEOUT_SECONDS }
+    }
 }

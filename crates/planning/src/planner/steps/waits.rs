@@ -1,14 +1,15 @@
 //! Steps that wait for members to become ready or for a database to become idle.
 
+use crate::desired::DesiredPool;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
-use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, host};
 use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 use tsinfra_model::wording::count;
 
-use crate::desired::DesiredPool;
 use crate::planner::draft::{PlanDraft, after_reconcile, join_id, ready_id, reconcile_ids};
 use crate::planner::facts::membership::durations::{
     move_seconds, {self},
@@ -35,7 +36,7 @@ pub fn wait_rolled_out(
 }
 
 /// Whether the plan changes a pool's StatefulSet or waits for its members to be ready.
-fn is_reconciled(plan: &PlanDraft, pool: &DesiredPool) -> bool {
+fn is_reconciled(plan: &PlanDraft, pool: &PoolModel<'_>) -> bool {
     reconcile_ids(&pool.stateful_set).iter().any(|id| plan.steps.contains(id))
 }
 
@@ -43,26 +44,25 @@ fn is_reconciled(plan: &PlanDraft, pool: &DesiredPool) -> bool {
 pub fn ensure_pool_wait(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    cluster: &str,
-    pool: &DesiredPool,
+    pool: &PoolModel<'_>,
     because: &str,
 ) {
     if !is_reconciled(plan, pool) {
         wait_rolled_out(plan, pool, pool.replicas(), NEEDED_LATER, BTreeSet::new());
-        wait_joined(input, plan, cluster, pool, because);
+        wait_joined(input, plan, pool, because);
     }
 }
 
 /// Adds a wait for the database to become idle, if it is running an operation that finishes automatically. `pool` names the pool
 /// that needs the wait.
 pub fn wait_idle(
-    input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, pool): (&str, &str),
+    cluster: &ClusterModel<'_>,
+    pool: &str,
     timeout_seconds: u64,
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    let Some(topology) = input.observed.topology(name) else {
+    let Some(topology) = cluster.topology else {
         return after;
     };
     let Some(why) = topology.busy_reason().filter(|_| topology.blocked_removals.is_empty()) else {
@@ -70,12 +70,16 @@ pub fn wait_idle(
     };
     let title = format!(
         "wait for cluster `{}` to finish pending operations and sync its replicas",
-        input.stack.cluster_address(name).name()
+        cluster.address.name()
     );
-    let until = Until::Database { cluster: name.to_owned(), fact: DatabaseCondition::Idle };
+    let until = Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
     let timeout_seconds = timeout_seconds.max(IDLE_TIMEOUT_SECONDS);
-    [plan.add_idle_wait(name, pool, Step::waiting(title, why, after, until, timeout_seconds))]
-        .into()
+    [plan.add_idle_wait(
+        cluster.name,
+        pool,
+        Step::waiting(title, why, after, until, timeout_seconds),
+    )]
+    .into()
 }
 
 pub fn idle_waits(plan: &PlanDraft, name: &str) -> BTreeSet<StepId> {
@@ -88,8 +92,8 @@ pub fn last_statements(plan: &PlanDraft, name: &str) -> BTreeSet<StepId> {
 }
 
 /// The steps to depend on in order to run after a pool's members have joined the database. Unplanned steps are ignored.
-pub fn join_steps(cluster: &str, pool: &DesiredPool) -> impl Iterator<Item = StepId> + use<> {
-    let joined = join_id(cluster, &pool.name).if_planned();
+pub fn join_steps(pool: &PoolModel<'_>) -> impl Iterator<Item = StepId> + use<> {
+    let joined = join_id(&pool.cluster.name, &pool.name).if_planned();
     after_reconcile(&pool.stateful_set).into_iter().chain([joined])
 }
 
@@ -97,20 +101,19 @@ pub fn join_steps(cluster: &str, pool: &DesiredPool) -> impl Iterator<Item = Ste
 pub fn wait_joined(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    cluster: &str,
-    pool: &DesiredPool,
+    pool: &PoolModel<'_>,
     because: &str,
 ) {
-    let step = joined_step(input, plan, (cluster, pool), because);
-    add_join(plan, (cluster, pool), step);
+    let step = joined_step(input, plan, pool, because);
+    add_join(plan, pool, step);
 }
 
 /// Adds a step that waits for a pool to join. If the StatefulSet has no step, [`ensure_pool_wait`] may replace this step.
-pub fn add_join(plan: &mut PlanDraft, (cluster, pool): (&str, &DesiredPool), step: Step) {
+pub fn add_join(plan: &mut PlanDraft, pool: &PoolModel<'_>, step: Step) {
     if is_reconciled(plan, pool) {
-        drop(plan.add_step(join_id(cluster, &pool.name), step))
+        drop(plan.add_step(join_id(&pool.cluster.name, &pool.name), step))
     } else {
-        plan.steps.add_fallback(join_id(cluster, &pool.name), step)
+        plan.steps.add_fallback(join_id(&pool.cluster.name, &pool.name), step)
     }
 }
 
@@ -118,15 +121,15 @@ pub fn add_join(plan: &mut PlanDraft, (cluster, pool): (&str, &DesiredPool), ste
 pub fn joined_step(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (cluster, pool): (&str, &DesiredPool),
+    pool: &PoolModel<'_>,
     because: &str,
 ) -> Step {
     let mut addresses = pool.addresses.clone();
     let mut timeout = JOIN_TIMEOUT_SECONDS;
-    if let Some(topology) = input.observed.topology(cluster) {
+    if let Some(topology) = pool.topology {
         addresses.retain(|address| !topology.blocked_removals.contains(address));
-        let engine = input.stack.clusters.get(cluster).map(|it| driver(it.engine));
-        let is_kept = |id: i64| engine.is_some_and(|engine| engine.cancel_removal(id).is_some());
+
+        let is_kept = |id: i64| pool.engine().cancel_removal(id).is_some();
         let is_departing = |address: &&String| {
             let member = topology.members.get(*address);
             member.is_some_and(|it| it.state == MemberState::Leaving && !is_kept(it.id))
@@ -134,17 +137,17 @@ pub fn joined_step(
         let departing: Vec<&str> =
             addresses.iter().filter(is_departing).map(|it| host(it)).collect();
         if !departing.is_empty() {
-            timeout += move_seconds(input, cluster, members::pool_bytes(input, pool));
+            timeout += move_seconds(input, &pool.cluster.name, members::pool_bytes(input, pool));
             note_rejoining(plan, pool, &departing);
         }
     }
-    running_step(input, (cluster, pool), addresses, because, timeout)
+    running_step(input, pool, addresses, because, timeout)
 }
 
 /// The step that waits until the database lists `addresses` as running.
 pub fn running_step(
     input: &PlanInput<'_>,
-    (cluster, pool): (&str, &DesiredPool),
+    pool: &PoolModel<'_>,
     addresses: BTreeSet<String>,
     because: &str,
     timeout_seconds: u64,
@@ -158,21 +161,19 @@ pub fn running_step(
     let admitted =
         addresses.iter().map(|it| StepName::AddMember(&members::pod_at(pool, it)).into());
     let after = admitted.chain(reconcile_ids(&pool.stateful_set)).map(StepId::if_planned).collect();
-    let joined = until_serving(input, cluster, addresses);
+    let joined = until_serving(input, &pool.cluster.name, addresses);
     Step::waiting(title, because, after, joined, timeout_seconds)
 }
 
 /// The condition that members have joined, their pods are Ready, and no region group has lost its leader since planning.
 pub fn until_serving(input: &PlanInput<'_>, cluster: &str, addresses: BTreeSet<String>) -> Until {
-    let leaderless = match input.observed.topology(cluster) {
-        Some(topology) => topology.leaderless.clone(),
-        _ => Vec::new(),
-    };
+    let topology = input.observed.topology(cluster);
+    let leaderless = topology.map(|topology| topology.leaderless.clone()).unwrap_or_default();
     Until::Joined { cluster: cluster.to_owned(), addresses, leaderless: Some(leaderless) }
 }
 
 /// Adds a note that members which the stack still declares must finish an earlier decommissioning before they rejoin.
-fn note_rejoining(plan: &mut PlanDraft, pool: &DesiredPool, departing: &[&str]) {
+fn note_rejoining(plan: &mut PlanDraft, pool: &PoolModel<'_>, departing: &[&str]) {
     let (are, they, rejoin) = match departing {
         [_] => ("is", "the decommissioned member", "rejoins"),
         _ => ("are", "the decommissioned members", "rejoin"),

@@ -1,7 +1,7 @@
 //! The identity and reachability of a cluster's database.
 
+use crate::planner::model::cluster::ClusterModel;
 use db_engine::cluster::Role;
-use db_engine::drivers::driver;
 use tsinfra_model::k8s::object::{
     ANNOTATION_DATABASE, Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey,
 };
@@ -74,11 +74,10 @@ pub fn foreign_cluster_id<'a>(input: &PlanInput<'_>, claim: &'a LiveObject) -> O
 
 /// True if a database has responded, or if a pod outside its control pools is able to respond. A database that is only
 /// temporarily unresponsive therefore counts as queryable.
-pub fn is_queryable(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> bool {
-    reported_id(input.observed, name).is_some()
-        || serving_pods(input, cluster).any(|(_, pod)| {
-            pod.is_ready() || driver(cluster.database.engine).info().responds_before_ready
-        })
+pub fn is_queryable(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
+    reported_id(input.observed, cluster.name).is_some()
+        || serving_pods(input, cluster)
+            .any(|(_, pod)| pod.is_ready() || cluster.engine.info().responds_before_ready)
 }
 
 /// Returns the pods of all pools except control pools.
@@ -94,8 +93,8 @@ fn serving_pods<'a>(
 /// Returns the preconditions for restarting non-control pods while their database cannot be queried: all such pods must still be
 /// unready. Once a pod is Ready, the database must be checked before any restart (safety rule 3).
 pub fn expect_still_unready(input: &PlanInput<'_>, set: &ObjectKey) -> Vec<Expect> {
-    let Some((name, cluster, pool)) = input.desired.pool_of(set) else { return Vec::new() };
-    if pool.role == Role::Control || is_queryable(input, name, cluster) {
+    let Some((cluster, pool)) = input.model.cluster_and_pool(set) else { return Vec::new() };
+    if pool.role == Role::Control || is_queryable(input, cluster) {
         return Vec::new();
     }
     let not_ready = |(key, pod): (&ObjectKey, &LiveObject)| Expect::NotReady {

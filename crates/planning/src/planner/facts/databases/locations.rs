@@ -56,7 +56,7 @@ impl Locations {
             .map(|it| (it, listed_member_sites(input, name, it)))
             .collect();
         let listed: Vec<Sites<'_>> = sites.values().copied().collect();
-        let unscheduled = add_joining(input, (name, cluster), &mut sites);
+        let unscheduled = add_joining(input, name, cluster, &mut sites);
         let all: Vec<Sites<'_>> = sites.values().copied().collect();
         let is_unknown = |of: &[Sites<'_>], at: usize| of.iter().any(|it| it[at] == Site::Unknown);
         // If all replicas are in one failure domain, no move can make that worse.
@@ -112,8 +112,8 @@ fn listed_member_sites<'a>(input: &PlanInput<'a>, cluster: &str, address: &str) 
         names::set_of_pod(&pod).and_then(|set| input.desired.pool_of(&set)).map(|(_, _, it)| it);
     let has_new_volumes = || {
         let topology = input.observed.topology(cluster)?;
-        let member = (names::ordinal(&pod)?, topology.members.get(address)?);
-        Some(claims::has_new_volumes(input.observed, pool?, member))
+        let (ordinal, member) = (names::ordinal(&pod)?, topology.members.get(address)?);
+        Some(claims::has_new_volumes(input.observed, pool?, ordinal, member))
     };
     let node = node_of(input, &pod).filter(|_| has_new_volumes() != Some(true));
     let found = node.map(|node| on_node(input, node));
@@ -139,7 +139,8 @@ fn listed_member_sites<'a>(input: &PlanInput<'a>, cluster: &str, address: &str) 
 /// Adds to `sites` the node and zone of each member that will join a storage pool. Returns the members that are unscheduled.
 fn add_joining<'a>(
     input: &PlanInput<'a>,
-    (name, cluster): (&str, &'a DesiredCluster),
+    name: &str,
+    cluster: &'a DesiredCluster,
     sites: &mut BTreeMap<&'a String, Sites<'a>>,
 ) -> Vec<&'a String> {
     let mut waiting: Vec<(&DesiredPool, &Pool, Vec<&String>)> = Vec::new();
@@ -166,7 +167,7 @@ fn add_joining<'a>(
     let storage_members = sites.iter().filter(|(address, _)| !compute_members.contains(*address));
     let occupied: BTreeSet<Site<'_>> = storage_members.map(|(_, [node, _])| *node).collect();
     for (pool, declared, addresses) in &waiting {
-        let taken = nodes_excluded_by_spread(input, (pool, declared), addresses.len());
+        let taken = nodes_excluded_by_spread(input, pool, declared, addresses.len());
         let candidates = || {
             nodes_for(input, declared).filter(|(key, node)| {
                 nodes::accepts_pods(node, &declared.pod)
@@ -193,7 +194,8 @@ fn add_joining<'a>(
 /// spread constraint is `DoNotSchedule` and enough unoccupied nodes exist.
 fn nodes_excluded_by_spread<'a>(
     input: &PlanInput<'a>,
-    (pool, declared): (&DesiredPool, &Pool),
+    pool: &DesiredPool,
+    declared: &Pool,
     new: usize,
 ) -> Option<BTreeSet<&'a str>> {
     let manifest = &input.desired.objects.get(&pool.stateful_set)?.manifest;

@@ -8,6 +8,7 @@ pub mod partial;
 pub mod after_migrations;
 pub mod separation;
 pub mod shares;
+use crate::planner::model::cluster::ClusterModel;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
@@ -58,7 +59,7 @@ pub fn clusters_needing_replica_map(
             return false;
         };
         operation.vacated_node().is_some()
-            || has_storage_changes((stack, desired, observed), name, cluster)
+            || has_storage_changes(stack, desired, observed, name, cluster)
             || separation::required_domain(stack, name).is_some()
                 && separation::movable_replicas(observed, cluster).is_some()
             || driver(cluster.database.engine).info().can_move_groups
@@ -68,13 +69,15 @@ pub fn clusters_needing_replica_map(
 }
 
 /// True if a cluster's regions may move, because its storage members change or must be rebalanced or emptied.
-pub fn may_move(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> bool {
+pub fn may_move(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     input.operation.vacated_node().is_some()
-        || has_storage_changes((input.stack, input.desired, input.observed), name, cluster)
+        || has_storage_changes(input.stack, input.desired, input.observed, cluster.name, cluster)
 }
 
 fn has_storage_changes(
-    (stack, desired, observed): (&Stack, &Desired, &Observed),
+    stack: &Stack,
+    desired: &Desired,
+    observed: &Observed,
     name: &str,
     cluster: &DesiredCluster,
 ) -> bool {
@@ -118,12 +121,12 @@ type NewMember = (String, u64);
 /// belongs to a pool that no longer includes it.
 fn membership_changes(
     input: &PlanInput<'_>,
-    name: &str,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
     replica_map: &ReplicaMap,
 ) -> (Vec<NewMember>, BTreeSet<u32>) {
-    let retired = retired_pools::pools(input, name, cluster);
-    let pools = || cluster.pools.iter().chain(&retired).filter(|pool| pool.role.stores_data());
+    let retired = retired_pools::pools(input, cluster);
+    let pools =
+        || cluster.desired.pools.iter().chain(&retired).filter(|pool| pool.role.stores_data());
     let wanted: BTreeSet<&String> = pools().flat_map(|pool| &pool.addresses).collect();
     let listed: BTreeSet<&String> = replica_map.members.iter().collect();
     let size = |pool: &DesiredPool| {
@@ -276,13 +279,15 @@ pub fn can_choose_targets(input: &PlanInput<'_>, name: &str) -> bool {
 /// members.
 pub fn expected_layout<'a>(
     input: &PlanInput<'_>,
-    (name, cluster): (&str, &DesiredCluster),
+    (name, _): (&str, &DesiredCluster),
     replica_map: &'a ReplicaMap,
 ) -> (Cow<'a, ReplicaMap>, Vec<NewMember>, BTreeSet<u32>) {
-    let (joining, departing) = membership_changes(input, name, cluster, replica_map);
-    let cluster = input.model.cluster(name);
-    let after_migrations = cluster.and_then(|it| {
-        after_migrations::predict_replica_map(it.declared, replica_map, it.topology?, &departing)
+    let Some(cluster) = input.model.cluster(name) else {
+        return (Cow::Borrowed(replica_map), Vec::new(), BTreeSet::new());
+    };
+    let (joining, departing) = membership_changes(input, cluster, replica_map);
+    let after_migrations = cluster.topology.and_then(|topology| {
+        after_migrations::predict_replica_map(cluster.declared, replica_map, topology, &departing)
     });
     (after_migrations.map_or(Cow::Borrowed(replica_map), Cow::Owned), joining, departing)
 }

@@ -2,7 +2,6 @@
 
 use db_engine::engine::{MemberState, Topology};
 use tsinfra_model::names;
-use tsinfra_model::observed::Member;
 
 use crate::desired::members;
 use crate::planner::facts::membership::departures::ShrinkingPool;
@@ -18,40 +17,33 @@ impl ShrinkingPool<'_> {
         input: &PlanInput<'_>,
         topology: &Topology,
     ) -> Topology {
-        let cluster = input.desired.clusters.get(&self.cluster.name);
-        let pools = cluster.into_iter().flat_map(|cluster| &cluster.pools);
+        let (cluster, pools) = (self.cluster, &self.cluster.desired.pools);
         let mut topology = facts::membership::members::with_future_members(input, pools, topology);
         if topology.blocked_removals.is_empty() {
             // The plan waits for these operations to finish.
             topology.busy.clear();
         }
-        if let Some(cluster) = cluster {
-            facts::membership::members::retain_desired_voters(
-                cluster,
-                self.cluster.voters,
-                &mut topology,
-            );
-            // Pools that shrink earlier have lost their decommissioned members by then.
-            let pools = facts::membership::members::pools_in_change_order(
-                input,
-                &self.cluster.name,
-                cluster,
-            );
-            let earlier =
-                pools.into_iter().take_while(|pool| pool.stateful_set != self.desired.stateful_set);
-            for pool in earlier {
-                let gone =
-                    facts::membership::members::decommissioning(input, &self.cluster.name, pool);
-                topology.members.retain(|address, _| !gone.contains(address));
-            }
+
+        facts::membership::members::retain_desired_voters(
+            cluster,
+            cluster.declared.voters,
+            &mut topology,
+        );
+        // Pools that shrink earlier have lost their decommissioned members by then.
+        let pools = facts::membership::members::pools_in_change_order(input, cluster);
+        let earlier =
+            pools.into_iter().take_while(|pool| pool.stateful_set != self.desired.stateful_set);
+        for pool in earlier {
+            let gone = facts::membership::members::decommissioning(input, pool);
+            topology.members.retain(|address, _| !gone.contains(address));
         }
-        let Some(cluster) = cluster.filter(|_| retired_pools::is_retired(self.desired)) else {
+        if !retired_pools::is_retired(self.desired) {
             return topology;
-        };
+        }
         // Pools that shrink or retire earlier have lost their surplus members by then.
-        let retired = retired_pools::pools(input, &self.cluster.name, cluster);
+        let retired = retired_pools::pools(input, cluster);
         let earlier = retired.iter().filter(|pool| pool.name < self.desired.name);
-        for pool in cluster.pools.iter().chain(earlier) {
+        for pool in cluster.desired.pools.iter().chain(earlier) {
             let stays = |address: &String| {
                 let pool_ordinal = names::ordinal_of(address).filter(|ordinal| {
                     *address == members::address(input.stack, &pool.stateful_set.name, *ordinal)
@@ -60,15 +52,12 @@ impl ShrinkingPool<'_> {
             };
             topology.members.retain(|address, _| stays(address));
         }
-        for pool in &cluster.pools {
-            let all = facts::membership::members::for_pool(input, &self.cluster.name, pool);
-            for starting in all.filter(Member::is_joining) {
-                let address =
-                    members::address(input.stack, &pool.stateful_set.name, starting.ordinal);
-                let unknown = topology.members.get_mut(&address);
-                if let Some(member) = unknown.filter(|it| it.state == MemberState::Unknown) {
-                    member.state = MemberState::Running;
-                }
+        let members = cluster.pools.iter().flat_map(|pool| &pool.members);
+        for starting in members.filter(|member| member.is_joining()) {
+            if let Some(entry) = topology.members.get_mut(starting.address)
+                && entry.state == MemberState::Unknown
+            {
+                entry.state = MemberState::Running;
             }
         }
         topology

@@ -138,7 +138,7 @@ impl<'a> DeadMember<'a> {
         let gets_new_entry = self.cluster.engine.admit_member(&self.address).is_none()
             && !seed::can_rejoin_via_peer(input, self.name, &self.address)
             || seed::empty_members_wait(input, self.pool);
-        gets_new_entry && claims::has_new_volumes(input.observed, self.pool, (self.ordinal, member))
+        gets_new_entry && claims::has_new_volumes(input.observed, self.pool, self.ordinal, member)
     }
 
     /// Returns the member's bound PVCs, with the data PVC last. Unbound PVCs and new, unused volumes belong to the
@@ -271,10 +271,6 @@ pub fn member_being_replaced(input: &PlanInput<'_>, cluster: &str) -> Option<Obj
     let mut replaced =
         all.filter(|lost| lost.name == cluster && lost.remaining_work(input).is_some());
     replaced.next().map(|lost| lost.pod)
-}
-
-pub fn live_replicas(input: &PlanInput<'_>, set: &ObjectKey) -> Option<i64> {
-    input.observed.objects.get(set)?.as_set().replicas()
 }
 
 /// True if a member has new, empty volumes, and the only change to its pool is a scale-out. The replacement of that member may

@@ -1,15 +1,14 @@
 //! Scale-in: the members to remove from a pool, and the statements that remove them.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
-use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::step::{Expect, Until};
-use tsinfra_model::stack::Cluster;
 
 use crate::desired::{DesiredPool, members};
 use crate::planner::facts::membership::removal::{
@@ -22,7 +21,7 @@ use crate::planner::facts::{self};
 use crate::planner::input::PlanInput;
 
 pub struct ShrinkingPool<'a> {
-    pub(crate) cluster: &'a Cluster,
+    pub(crate) cluster: &'a ClusterModel<'a>,
     pub desired: &'a DesiredPool,
     /// The pool's StatefulSet, or `None` if it was deleted and its pods are orphaned.
     pub live: Option<&'a LiveObject>,
@@ -34,7 +33,11 @@ pub struct ShrinkingPool<'a> {
 impl<'a> ShrinkingPool<'a> {
     /// Returns the scale-in of a pool, or `None` if the pool has no members to remove. Pods without a StatefulSet count only if
     /// the stack no longer declares the pool, because a declared pool first gets its StatefulSet back.
-    pub fn new(input: &PlanInput<'a>, cluster: &str, desired: &'a DesiredPool) -> Option<Self> {
+    pub fn new(
+        input: &PlanInput<'a>,
+        cluster: &'a ClusterModel<'a>,
+        desired: &'a DesiredPool,
+    ) -> Option<Self> {
         let live = input.observed.objects.get(&desired.stateful_set);
         let current_replicas = match live {
             Some(live) if live.is_terminating() => return None,
@@ -44,7 +47,7 @@ impl<'a> ShrinkingPool<'a> {
             }
             None => return None,
         };
-        let shrinking = Self::with_replicas(input, cluster, desired, current_replicas)?;
+        let shrinking = Self::with_replicas(input, cluster, desired, current_replicas);
         // All members of a retired pool must be decommissioned, regardless of its replica count.
         let must_shrink =
             current_replicas > desired.replicas() || retired_pools::is_retired(desired);
@@ -54,14 +57,13 @@ impl<'a> ShrinkingPool<'a> {
     /// Returns the scale-in of a pool, assuming that the pool now has `current_replicas` members.
     pub fn with_replicas(
         input: &PlanInput<'a>,
-        cluster: &str,
+        cluster: &'a ClusterModel<'a>,
         desired: &'a DesiredPool,
         current_replicas: u32,
-    ) -> Option<Self> {
+    ) -> Self {
         let live = input.observed.objects.get(&desired.stateful_set);
         let size = live.map_or(0, |live| expansion::data_bytes(input, &live.value));
-        let cluster = input.stack.clusters.get(cluster)?;
-        Some(Self { cluster, desired, live, current_replicas, size })
+        Self { cluster, desired, live, current_replicas, size }
     }
 
     /// Returns the members to remove, highest ordinal first, or the reason to refuse. Ordinals above the StatefulSet's
@@ -69,19 +71,19 @@ impl<'a> ShrinkingPool<'a> {
     pub fn departing_members(
         &self,
         input: &PlanInput<'_>,
-    ) -> Result<Vec<(u32, DepartingMember)>, DepartureError> {
-        let can_remove_voters = driver(self.cluster.engine).info().can_remove_voters;
+    ) -> Result<Vec<DepartingMember>, DepartureError> {
+        let can_remove_voters = self.cluster.engine.info().can_remove_voters;
         if self.desired.role == Role::Control && !can_remove_voters {
             return Err(DepartureError::PermanentVoters);
         }
-        let Some(topology) = input.observed.topology(&self.cluster.name) else {
+        let Some(topology) = self.cluster.topology else {
             return Err(DepartureError::Unreachable);
         };
         let mut topology = self.predicted_topology(input, topology);
         let mut departing_members = Vec::new();
         for ordinal in self.listed_surplus_ordinals(input, &topology).into_iter().rev() {
             match self.stopped_member(input, &mut topology, ordinal) {
-                Ok(member) => departing_members.push((ordinal, member)),
+                Ok(member) => departing_members.push(member),
                 Err(error) if retired_pools::is_retired(self.desired) => {
                     return Err(DepartureError::RetiredAndStopped(Box::new(error)));
                 }
@@ -94,9 +96,9 @@ impl<'a> ShrinkingPool<'a> {
         let (lost, others): (Vec<u32>, Vec<u32>) =
             ordinals.partition(|ordinal| self.is_lost(input, *ordinal));
         for ordinal in lost.into_iter().chain(others) {
-            members.push((ordinal, self.plan_departure(input, &mut topology, ordinal)?));
+            members.push(self.plan_departure(input, &mut topology, ordinal)?);
         }
-        members.sort_by_key(|(ordinal, _)| std::cmp::Reverse(*ordinal));
+        members.sort_by_key(|member| std::cmp::Reverse(member.ordinal));
         departing_members.extend(members);
         Ok(departing_members)
     }
@@ -107,7 +109,7 @@ impl<'a> ShrinkingPool<'a> {
         let pod = self.pod(ordinal);
         let was_decommissioned_early = || {
             let member =
-                input.observed.member(&self.cluster.name, &self.desired.stateful_set, ordinal);
+                input.observed.member(self.cluster.name, &self.desired.stateful_set, ordinal);
             let is_unlisted = member.has_topology && member.listed.is_none();
             is_unlisted
                 && member.claim_with_member_id().is_some()
@@ -121,7 +123,7 @@ impl<'a> ShrinkingPool<'a> {
 
     /// Returns whether the database lists all current members, so that the remaining members will become Ready.
     pub fn lists_all_members(&self, input: &PlanInput<'_>) -> bool {
-        let Some(topology) = input.observed.topology(&self.cluster.name) else { return false };
+        let Some(topology) = self.cluster.topology else { return false };
         let set = &self.desired.stateful_set.name;
         let addresses = (0..self.current_replicas).map(|it| members::address(input.stack, set, it));
         addresses.into_iter().all(|address| topology.members.contains_key(&address))
@@ -170,7 +172,7 @@ impl<'a> ShrinkingPool<'a> {
             Some(member) => {
                 let removal = match member.state {
                     MemberState::Leaving => None,
-                    _ => Some(self.removal(input, topology, (&address, &pod))?),
+                    _ => Some(self.removal(input, topology, &address, &pod)?),
                 };
                 let is_down = member.state != MemberState::Running;
                 let down_status = is_down.then(|| member.status.clone());
@@ -179,7 +181,7 @@ impl<'a> ShrinkingPool<'a> {
         };
         let gone = topology.members.remove(&address);
         self.redistribute_regions(input, topology, gone.map_or(0, |member| member.regions));
-        Ok(DepartingMember { pod, address, is_lost, listed })
+        Ok(DepartingMember { ordinal, pod, address, is_lost, listed })
     }
 
     /// Returns the statements that remove a member. A member that is down is force-removed if the user consents.
@@ -187,13 +189,14 @@ impl<'a> ShrinkingPool<'a> {
         &self,
         input: &PlanInput<'_>,
         topology: &Topology,
-        (address, pod): (&str, &ObjectKey),
+        address: &str,
+        pod: &ObjectKey,
     ) -> Result<Removal, DepartureError> {
-        let spec = members::spec(input.stack, self.cluster);
-        let driver = driver(self.cluster.engine);
-        let refused = match driver.remove_member(&spec, topology, address) {
+        let spec = members::spec(input.stack, self.cluster.declared);
+        let engine = self.cluster.engine;
+        let refused = match engine.remove_member(&spec, topology, address) {
             Ok(statement) => {
-                let before = driver.before_removal(&spec, topology, address);
+                let before = engine.before_removal(&spec, topology, address);
                 return Ok(Removal { statement, before, forced: None });
             }
             Err(unsupported) if facts::membership::members::is_ready(input, pod) => {
@@ -201,7 +204,8 @@ impl<'a> ShrinkingPool<'a> {
             }
             Err(unsupported) => unsupported,
         };
-        let forced = forced_removal::forced_removal(input, self.cluster, topology, address);
+        let forced =
+            forced_removal::forced_removal(input, self.cluster.declared, topology, address);
         match (forced.map(Box::new), input.is_declared_lost(pod)) {
             (Ok(forced), true) if forced.has_consent => Ok(Removal {
                 statement: forced.statement.clone(),
@@ -223,7 +227,7 @@ impl<'a> ShrinkingPool<'a> {
     /// never exceeds the timeout for a full PVC.
     pub fn drain_seconds(&self, input: &PlanInput<'_>) -> u64 {
         let when_full = durations::drain_seconds(self.size);
-        let known = durations::stored_data_drain_seconds(input, &self.cluster.name);
+        let known = durations::stored_data_drain_seconds(input, self.cluster.name);
         known.map_or(when_full, |known| if self.size == 0 { known } else { known.min(when_full) })
     }
 
@@ -232,37 +236,38 @@ impl<'a> ShrinkingPool<'a> {
     pub fn scale_down_condition(
         &self,
         input: &PlanInput<'_>,
-        (ordinal, leaving_member): (u32, &DepartingMember),
+        departing: &DepartingMember,
         will_be_ready: bool,
     ) -> Until {
-        let object = self.desired.stateful_set.clone();
+        let (object, ordinal) = (self.desired.stateful_set.clone(), departing.ordinal);
         let others_are_lost = (self.desired.replicas()..ordinal).any(|it| self.is_lost(input, it));
-        if pod_to_force_delete(input, leaving_member).is_some() {
+        if pod_to_force_delete(input, departing).is_some() {
             Until::ControllerSynced { object }
         } else if will_be_ready && !others_are_lost {
             Until::RolledOut { object, replicas: ordinal }
         } else {
-            Until::Gone { object: leaving_member.pod.clone() }
+            Until::Gone { object: departing.pod.clone() }
         }
     }
 
     /// Returns the ordinals below `below`, except those of lost members.
     pub fn surviving_ordinals(
         &self,
-        departing_members: &[(u32, DepartingMember)],
+        departing_members: &[DepartingMember],
         below: u32,
     ) -> Vec<u32> {
-        let is_lost =
-            |ordinal: &u32| departing_members.iter().any(|(it, one)| it == ordinal && one.is_lost);
+        let is_lost = |ordinal: &u32| {
+            departing_members.iter().any(|member| member.ordinal == *ordinal && member.is_lost)
+        };
         (0..below).filter(|ordinal| !is_lost(ordinal)).collect()
     }
 
     /// Returns the precondition that a member has left the database. Every step after the member's drain requires it.
-    pub fn expect_removed(&self, leaving_member: &DepartingMember) -> Expect {
+    pub fn expect_removed(&self, departing: &DepartingMember) -> Expect {
         Expect::MemberRemoved {
-            object: leaving_member.pod.clone(),
-            cluster: self.cluster.name.clone(),
-            address: leaving_member.address.clone(),
+            object: departing.pod.clone(),
+            cluster: self.cluster.name.to_owned(),
+            address: departing.address.clone(),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod online_settings;
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -11,7 +12,7 @@ use tsinfra_model::k8s::object::{
     ANNOTATION_DATABASE, ANNOTATION_MEMBER, FIELD_MANAGER, LABEL_DOMAIN, ObjectKey,
 };
 use tsinfra_model::names;
-use tsinfra_model::observed::{LiveObject, Member};
+use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::stack::Cluster;
 
@@ -63,16 +64,6 @@ pub fn with_future_members<'a>(
         }
     }
     topology
-}
-
-/// Returns the desired members of a pool, in ordinal order.
-pub fn for_pool<'a>(
-    input: &PlanInput<'a>,
-    cluster: &str,
-    pool: &DesiredPool,
-) -> impl Iterator<Item = Member<'a>> {
-    (0..pool.replicas())
-        .map(move |ordinal| input.observed.member(cluster, &pool.stateful_set, ordinal))
 }
 
 pub fn is_ready(input: &PlanInput<'_>, pod: &ObjectKey) -> bool {
@@ -128,16 +119,12 @@ pub fn was_applied(pool: &PoolModel<'_>) -> bool {
 
 /// Returns the live and desired replica counts of a StatefulSet that was scaled down outside tsinfra, if every missing
 /// member still has PVCs that carry its ID.
-pub fn external_scale_down(
-    input: &PlanInput<'_>,
-    cluster: &str,
-    pool: &DesiredPool,
-) -> Option<(u32, u32)> {
-    let pool = input.model.pool(&pool.stateful_set)?;
+pub fn external_scale_down(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<(u32, u32)> {
     let current =
         u32::try_from(pool.live_replicas()).ok().filter(|it| (1..pool.replicas()).contains(it))?;
-    let has_member_id =
-        |live: &LiveObject| !live.is_terminating() && has_known_member_id(input, cluster, live);
+    let has_member_id = |live: &LiveObject| {
+        !live.is_terminating() && has_known_member_id(input, &pool.cluster.name, live)
+    };
     let mut volumes = pool.members.iter().skip(current as usize).flat_map(|member| &member.storage);
     let all_have_ids = volumes.all(|volume| volume.claim.is_some_and(has_member_id));
     (all_have_ids && was_scaled_externally(pool)).then_some((current, pool.replicas()))
@@ -228,12 +215,8 @@ pub fn shrinks(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
 }
 
 /// Returns the addresses of a pool's surplus members that the database is already decommissioning.
-pub fn decommissioning<'a>(
-    input: &PlanInput<'a>,
-    cluster: &str,
-    pool: &DesiredPool,
-) -> BTreeSet<&'a String> {
-    let Some(topology) = input.observed.topology(cluster) else {
+pub fn decommissioning<'a>(input: &PlanInput<'_>, pool: &PoolModel<'a>) -> BTreeSet<&'a String> {
+    let Some(topology) = pool.topology else {
         return BTreeSet::new();
     };
     let is_surplus = |address: &String| {
@@ -253,11 +236,10 @@ pub fn decommissioning<'a>(
 /// progress comes first, because the database drains one member at a time.
 pub fn pools_in_change_order<'a>(
     input: &PlanInput<'_>,
-    name: &str,
-    cluster: &'a DesiredCluster,
-) -> Vec<&'a DesiredPool> {
-    let mut pools: Vec<&DesiredPool> = cluster.pools.iter().collect();
-    pools.sort_by_key(|pool| (shrinks(input, pool), decommissioning(input, name, pool).is_empty()));
+    cluster: &'a ClusterModel<'a>,
+) -> Vec<&'a PoolModel<'a>> {
+    let mut pools: Vec<&PoolModel<'_>> = cluster.pools.iter().collect();
+    pools.sort_by_key(|pool| (shrinks(input, pool), decommissioning(input, pool).is_empty()));
     pools
 }
 
@@ -274,11 +256,7 @@ pub fn pool_bytes(input: &PlanInput<'_>, pool: &DesiredPool) -> u64 {
 
 /// Returns whether the database lists members of a pool that were stopped by deleting or scaling down its StatefulSet.
 /// The plan starts them again.
-pub fn has_stopped_members(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> bool {
-    let Some(pool) = input.model.pool(&pool.stateful_set).filter(|it| it.cluster.name == cluster)
-    else {
-        return false;
-    };
+pub fn has_stopped_members(pool: &PoolModel<'_>) -> bool {
     let mut stopped = pool.members.iter().skip(usize::try_from(pool.live_replicas()).unwrap_or(0));
     stopped.any(|member| member.entry.is_some() && !member.pod.is_some_and(LiveObject::is_ready))
 }

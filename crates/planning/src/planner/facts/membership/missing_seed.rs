@@ -36,8 +36,8 @@ pub fn missing_seed_claim<'a>(
         |live: &LiveObject| is_bound(input, live) && (!live.is_terminating() || scheduled);
     let exists = data.claim.is_some_and(is_kept);
     let has_other_voters = || has_other_voters(input, cluster.name, Some(&pool.stateful_set));
-    let joins_existing_cluster = seed::uses_temporary_seed(input, cluster.name, pool)
-        || seed::empty_members_wait(input, pool);
+    let joins_existing_cluster =
+        seed::uses_temporary_seed(input, pool) || seed::empty_members_wait(input, pool);
     if exists
         || joins_existing_cluster
         || has_other_voters()

@@ -97,12 +97,12 @@ pub fn all_in_pool(pool: &DesiredPool, down: &BTreeSet<String>) -> bool {
 /// True if stopping the member at `address` takes the database down: no other member serves clients, or the other voters have no
 /// majority.
 pub fn is_indispensable(
-    input: &PlanInput<'_>,
-    (cluster, pool): (&str, &DesiredPool),
+    cluster: &ClusterModel<'_>,
+    pool: &DesiredPool,
     topology: &Topology,
     address: &str,
 ) -> bool {
-    let pools = input.desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
+    let pools = cluster.desired.pools.iter();
     let serving: u32 = pools.filter(|it| it.role.serves_clients()).map(DesiredPool::replicas).sum();
     pool.role.serves_clients() && serving == 1
         || topology.voters.contains_key(address) && topology.voters.len() <= 2

@@ -14,6 +14,7 @@ use crate::planner::input::PlanInput;
 
 /// A member that a scale-in removes.
 pub struct DepartingMember {
+    pub ordinal: u32,
     pub pod: ObjectKey,
     pub(crate) address: String,
     /// True if the member is down and will not recover, for example because its node failed. No step waits for a lost member.

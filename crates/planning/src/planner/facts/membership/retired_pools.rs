@@ -1,5 +1,7 @@
 //! Retired pools, which still exist but are no longer declared in the stack.
 
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -9,7 +11,7 @@ use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_POOL, 
 use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, ReplicaMapView};
 
-use crate::desired::{DesiredCluster, DesiredPool};
+use crate::desired::DesiredPool;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::membership::durations::stop_seconds;
 use crate::planner::facts::membership::members::{has_stopped_members, is_control};
@@ -25,7 +27,7 @@ pub fn is_retired(pool: &DesiredPool) -> bool {
 }
 
 /// Returns a cluster's undeclared pools that still have a StatefulSet, PVCs or volumes, each with zero desired members.
-pub fn pools(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> Vec<DesiredPool> {
+pub fn pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<DesiredPool> {
     let is_pool_object = |key: &ObjectKey, live: &LiveObject| match key.kind {
         Kind::StatefulSet | Kind::PersistentVolumeClaim => true,
         Kind::PersistentVolume => claims::is_held_for_claim(key, live),
@@ -34,7 +36,7 @@ pub fn pools(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> Vec
     let undeclared = input
         .observed
         .objects
-        .of_cluster(name)
+        .of_cluster(cluster.name)
         .filter(|(key, live)| is_pool_object(key, live))
         .filter_map(|(key, live)| {
             let pool = live.label(LABEL_POOL)?;
@@ -43,7 +45,7 @@ pub fn pools(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> Vec
                 .then_some(pool)
         });
     let undeclared: BTreeSet<&str> = undeclared.collect();
-    undeclared.into_iter().filter_map(|pool| retired(input, name, pool)).collect()
+    undeclared.into_iter().filter_map(|pool| retired(input, cluster.name, pool)).collect()
 }
 
 fn retired(input: &PlanInput<'_>, cluster: &str, pool: &str) -> Option<DesiredPool> {
@@ -95,8 +97,10 @@ pub fn is_retired_pool_service(input: &PlanInput<'_>, service: &ObjectKey) -> bo
 
 /// Returns the new pods that must be scheduled before an undeclared pool is drained. The pool's replicas can be kept in separate
 /// nodes and zones only if the location of each receiving pod is known.
-pub fn awaited_pods(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> Vec<String> {
-    let Some(ReplicaMapView::Available(replica_map)) = input.observed.replica_maps.get(name) else {
+pub fn awaited_pods(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<String> {
+    let Some(ReplicaMapView::Available(replica_map)) =
+        input.observed.replica_maps.get(cluster.name)
+    else {
         return Vec::new();
     };
     let is_retired = |(address, replicas): (&String, usize)| {
@@ -105,30 +109,29 @@ pub fn awaited_pods(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster)
         replicas > 0 && set.is_some_and(|set| input.desired.pool_of(&set).is_none())
     };
     if replica_map.members.iter().zip(replica_map.layout.counts()).any(is_retired) {
-        Locations::new(input, name, cluster, replica_map).unscheduled
+        Locations::new(input, cluster.name, cluster, replica_map).unscheduled
     } else {
         Vec::new()
     }
 }
 
 /// True if draining an undeclared pool must wait until the plan has restarted stopped members of other pools.
-pub fn awaits_members(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> bool {
-    cluster.pools.iter().any(|pool| has_stopped_members(input, name, pool))
-        && !pools(input, name, cluster).is_empty()
+pub fn awaits_members(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
+    cluster.pools.iter().any(|pool| has_stopped_members(pool)) && !pools(input, cluster).is_empty()
 }
 
 /// True if the removal of a cluster's undeclared pools is left to the next plan, because members of other pools must start again
 /// or new pods must be scheduled first.
-pub fn is_deferred(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> bool {
-    let all_ready = |pool: &DesiredPool| {
+pub fn is_deferred(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
+    let all_ready = |pool: &PoolModel<'_>| {
         let live = input.observed.objects.get(&pool.stateful_set);
         live.map(|live| live.as_set())
             .is_some_and(|set| set.ready_replicas().unwrap_or(0) >= set.replicas().unwrap_or(0))
     };
-    let responds = input.observed.topology(name).is_some();
+    let responds = cluster.topology.is_some();
     !responds && !cluster.pools.iter().all(all_ready)
-        || awaits_members(input, name, cluster)
-        || !awaited_pods(input, name, cluster).is_empty()
+        || awaits_members(input, cluster)
+        || !awaited_pods(input, cluster).is_empty()
 }
 
 /// Returns the ordinal of a pool's PVC, if it is beyond both the live and the desired replica count.

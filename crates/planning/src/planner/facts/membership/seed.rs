@@ -2,23 +2,19 @@
 
 use db_engine::drivers::driver;
 
-use crate::desired::{DesiredPool, members, seed};
+use crate::desired::{members, seed};
 use crate::planner::input::PlanInput;
 use crate::planner::model::pool::PoolModel;
 
 /// Returns whether a pool temporarily uses a different seed address, because the database does not list its seed node.
-pub fn uses_temporary_seed(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> bool {
-    let declared = input.stack.clusters.get(cluster);
-    let temporary_seed = declared.and_then(|declared| {
-        let declared_pool = declared.pools.get(&pool.name)?;
-        seed::temporary_seed_address(
-            input.stack,
-            input.observed,
-            (declared, declared_pool),
-            &pool.stateful_set,
-        )
-    });
-    temporary_seed.is_some()
+pub fn uses_temporary_seed(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
+    seed::temporary_seed_address(
+        input.stack,
+        input.observed,
+        (pool.cluster, pool.declared),
+        &pool.stateful_set,
+    )
+    .is_some()
 }
 
 /// Returns whether the member at `address` is the seed node, and can rejoin through another member.

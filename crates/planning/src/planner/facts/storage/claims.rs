@@ -126,7 +126,8 @@ pub fn is_held_for_claim(key: &ObjectKey, live: &LiveObject) -> bool {
 pub fn has_new_volumes(
     observed: &Observed,
     pool: &DesiredPool,
-    (ordinal, member): (u32, &TopologyMember),
+    ordinal: u32,
+    member: &TopologyMember,
 ) -> bool {
     let claims =
         VolumeContent::ESSENTIAL.map(|it| pool.names.claim(&pool.stateful_set, it, ordinal));

@@ -19,8 +19,10 @@ const CLASS_FIELDS: [&str; 4] = ["provisioner", "parameters", "reclaimPolicy", "
 /// must also share at least one directory.
 fn is_same_storage(
     input: &PlanInput<'_>,
-    (old_tier, old): (&str, &Value),
-    (new_tier, new): (&str, &Value),
+    old_tier: &str,
+    old: &Value,
+    new_tier: &str,
+    new: &Value,
 ) -> bool {
     let class = |template: &Value| {
         let name = template["spec"]["storageClassName"].as_str()?;
@@ -68,7 +70,7 @@ fn renames_in<'a>(
             if old_tier != new_tier
                 && !input.stack.storage.contains_key(old_tier)
                 && !has_objects(new_tier)
-                && is_same_storage(input, (old_tier, old), (new_tier, new))
+                && is_same_storage(input, old_tier, old, new_tier, new)
             {
                 let (_, sets) = found.entry(new_tier).or_insert_with(|| (old_tier, Vec::new()));
                 sets.push(set.clone());

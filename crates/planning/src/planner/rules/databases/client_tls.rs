@@ -21,7 +21,7 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let pods = pods.filter(|(_, pod)| cluster.database.has_query_port(&pod.value));
     let served: Vec<_> = pods.map(|(_, pod)| ServedCertificate::of(&pod.value)).collect();
     if let Some(secret) = mount::mounted_key(input.stack, cluster.declared) {
-        found.merge(check_secret(input, cluster, (&secret, &served)));
+        found.merge(check_secret(input, cluster, &secret, &served));
     }
     for note in client_notes(input, cluster, &served) {
         found.note_for(cluster.sets(), note);
@@ -33,7 +33,8 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
 fn check_secret(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
-    (secret, served): (&ObjectKey, &[Option<ServedCertificate>]),
+    secret: &ObjectKey,
+    served: &[Option<ServedCertificate>],
 ) -> Findings {
     let mut found = Findings::default();
     if let Some(Err(reason)) = input.observed.supplied_certificates.get(secret) {

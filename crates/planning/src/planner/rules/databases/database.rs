@@ -1,5 +1,6 @@
 //! Defers database changes that cannot be made now, and warns about a database's configuration.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ClusterSpec;
@@ -10,7 +11,7 @@ use tsinfra_model::stack::Cluster;
 use tsinfra_model::stack::nearest::nearest;
 use tsinfra_model::wording::summarize_names;
 
-use crate::desired::{DesiredCluster, DesiredPool, members};
+use crate::desired::{DesiredPool, members};
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::members::{future_member, with_future_members};
 use crate::planner::facts::objects::differences::restarts_members;
@@ -27,7 +28,7 @@ use crate::planner::input::PlanInput;
 pub fn defer_unsafe_changes(
     input: &PlanInput<'_>,
     planned: &Changes,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     topology: &Topology,
     mut changes: Vec<DatabaseChange>,
 ) -> (Vec<DatabaseChange>, Findings) {
@@ -60,7 +61,7 @@ pub fn defer_unsafe_changes(
     let down = topology.voters.keys().find(is_down);
     let restarting = cluster.pools.iter().find(|pool| is_restarting(input, planned, pool));
     let restarting = restarting.filter(|_| changes.iter().any(removes_voter));
-    let cluster_address = input.stack.cluster_address(name);
+    let cluster_address = &cluster.address;
     if let (Some((address, _)), false) = (lost, changes.is_empty()) {
         found.note(format!(
             "The other changes to {cluster_address} are deferred to the next plan, because {} is down and must be removed first.",
@@ -94,28 +95,27 @@ fn is_restarting(input: &PlanInput<'_>, planned: &Changes, pool: &DesiredPool) -
 pub fn expected_topology(
     input: &PlanInput<'_>,
     planned: &Changes,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     seeds: &[String],
 ) -> Option<Topology> {
-    let mut topology = match input.observed.topology(name) {
-        Some(topology) => with_future_members(input, &cluster.pools, topology),
+    let mut topology = match cluster.topology {
+        Some(topology) => with_future_members(input, &cluster.desired.pools, topology),
         // The state of an existing database is unknown while it is unreachable. A database with no remaining objects counts as
         // new.
-        _ if database::inventory_id(input, name).is_some()
-            && ownership::remaining_clusters(input).any(|left| left == name) =>
+        _ if database::inventory_id(input, cluster.name).is_some()
+            && ownership::remaining_clusters(input).any(|left| left == cluster.name) =>
         {
             return None;
         }
         _ => {
-            let engine = driver(cluster.database.engine);
+            let engine = cluster.engine;
             let new = seeds.first().map(|first| engine.initial_topology(first)).unwrap_or_default();
-            with_future_members(input, &cluster.pools, &new)
+            with_future_members(input, &cluster.desired.pools, &new)
         }
     };
-    let declared = input.stack.clusters.get(name)?;
-    for pool in cluster.pools.iter().filter(|pool| pool.role.stores_data()) {
+    for pool in cluster.storage_pools() {
         let (max_regions, restarts) = (
-            facts::membership::members::max_regions(declared, &pool.name),
+            facts::membership::members::max_regions(cluster.declared, &pool.name),
             is_restarting(input, planned, pool),
         );
         for address in &pool.addresses {
@@ -147,9 +147,9 @@ pub fn report_unreachable(input: &PlanInput<'_>, declared: &Cluster) -> Findings
 /// Reports the engine's configuration warnings. Also warns about global settings in a pool, which an existing cluster ignores.
 pub fn warn(
     input: &PlanInput<'_>,
-
     declared: &Cluster,
-    (spec, topology): (&ClusterSpec, &Topology),
+    spec: &ClusterSpec,
+    topology: &Topology,
 ) -> Findings {
     let mut found = Findings::default();
     let (engine, cluster_address) =

@@ -18,9 +18,9 @@ use crate::planner::refusal::RefusalDraft;
 /// the next plan, because `apply` runs that plan with the same consents.
 pub fn check(
     input: &PlanInput<'_>,
-
     cluster: &Cluster,
-    (topology, changes): (&Topology, &[DatabaseChange]),
+    topology: &Topology,
+    changes: &[DatabaseChange],
 ) -> Findings {
     let mut found = Findings::default();
     for change in changes {
@@ -30,7 +30,7 @@ pub fn check(
             let loss = format!(
                 "this plan shortens the TTL from {current} to {ttl}, so older data that the TTL covers is permanently deleted"
             );
-            require_consent(input, &mut found, (cluster, &address), (TTL, &loss));
+            require_consent(input, &mut found, cluster, &address, TTL, &loss);
         }
         let DatabaseCondition::DatabaseReady { database, replicas, retention_days: keep_days } =
             &change.condition
@@ -43,8 +43,10 @@ pub fn check(
             check_fewer_replicas(
                 input,
                 &mut found,
-                (&address, database),
-                (current.replicas, *replicas),
+                &address,
+                database,
+                current.replicas,
+                *replicas,
             );
         }
         if let Some(days) =
@@ -56,7 +58,7 @@ pub fn check(
                 "this plan permanently deletes data older than {days} days{}",
                 was.unwrap_or_default()
             );
-            require_consent(input, &mut found, (cluster, &address), ("keep", &loss));
+            require_consent(input, &mut found, cluster, &address, "keep", &loss);
         }
     }
     found
@@ -96,8 +98,10 @@ fn shorter_ttl<'a>(
 fn require_consent(
     input: &PlanInput<'_>,
     found: &mut Findings,
-    (cluster, address): (&Cluster, &str),
-    (key, loss): (&str, &str),
+    cluster: &Cluster,
+    address: &str,
+    key: &str,
+    loss: &str,
 ) {
     // While a failed member has the only replica of a vgroup, the database's address confirms that loss and nothing else.
     let specific = format!("{address}.{key}");
@@ -119,8 +123,10 @@ fn require_consent(
 fn check_fewer_replicas(
     input: &PlanInput<'_>,
     found: &mut Findings,
-    (address, database): (&str, &str),
-    (from, to): (u32, u32),
+    address: &str,
+    database: &str,
+    from: u32,
+    to: u32,
 ) {
     let consent = format!("{address}.replicas");
     let risk = match to {

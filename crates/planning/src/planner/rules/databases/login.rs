@@ -112,8 +112,7 @@ pub fn check_missing_secret(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -
     let Some(secret) = secret.filter(|key| !input.observed.objects.contains_key(key)) else {
         return found;
     };
-    let has_default =
-        input.observed.topology(cluster.name).is_some_and(|it| it.login == Login::VendorDefault);
+    let has_default = cluster.topology.is_some_and(|it| it.login == Login::VendorDefault);
     let has_members = ownership::owned_by_cluster(input, cluster.name)
         .any(|(key, _)| matches!(key.kind, Kind::StatefulSet | Kind::PersistentVolumeClaim));
     if has_members && !has_default {

@@ -1,5 +1,6 @@
 //! Reports for each changed setting of a running cluster whether it restarts members.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::database_change::DatabaseCondition;
@@ -9,7 +10,7 @@ use tsinfra_model::plan::{Change, FieldChange};
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::wording::count;
 
-use crate::desired::{DesiredCluster, DesiredPool};
+use crate::desired::DesiredPool;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::members::{has_old_template, online_settings};
 use crate::planner::facts::objects::differences::{is_in_template, restarts_members};
@@ -26,14 +27,11 @@ struct SettingEffect {
 
 pub fn report(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
     let mut found = Findings::default();
-    for (name, cluster) in &input.desired.clusters {
-        let Some(declared) = input.stack.clusters.get(name) else { continue };
-        for (setting, effect) in effects(input, draft, (declared, cluster)) {
+    for cluster in &input.model.clusters {
+        for (setting, effect) in effects(input, draft, cluster) {
             let members = count(effect.restarts, "member");
             let effect = match effect.restarts {
-                0 if effect.is_statement
-                    && driver(declared.engine).is_read_at_startup(&setting) =>
-                {
+                0 if effect.is_statement && cluster.engine.is_read_at_startup(&setting) => {
                     "no restart, but the value takes effect only when each member next restarts"
                         .to_owned()
                 }
@@ -44,9 +42,8 @@ pub fn report(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
                 ),
                 _ => format!("restarts {members}"),
             };
-            let text =
-                format!("Setting `{setting}` of {}: {effect}.", input.stack.cluster_address(name));
-            found.note_for(cluster.pools.iter().map(|pool| &pool.stateful_set), text);
+            let text = format!("Setting `{setting}` of {}: {effect}.", &cluster.address);
+            found.note_for(cluster.sets(), text);
         }
     }
     found
@@ -55,8 +52,9 @@ pub fn report(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
 fn effects(
     input: &PlanInput<'_>,
     draft: &PlanDraft,
-    (declared, cluster): (&Cluster, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
 ) -> BTreeMap<String, SettingEffect> {
+    let declared = cluster.declared;
     let mut effects: BTreeMap<String, SettingEffect> = BTreeMap::new();
     for pool in &cluster.pools {
         let set = &pool.stateful_set;
@@ -77,7 +75,7 @@ fn effects(
             }
         }
     }
-    if input.observed.topology(&declared.name).is_some() {
+    if cluster.topology.is_some() {
         for (_, step) in draft.steps.about([declared.name.as_str()]) {
             if let Until::Database {
                 cluster,

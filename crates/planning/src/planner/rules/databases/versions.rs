@@ -1,5 +1,6 @@
 //! Refuses unsupported upgrades and downgrades.
 
+use crate::planner::model::pool::PoolModel;
 use db_engine::cluster::{VolumeContent, version_numbers};
 use db_engine::drivers::driver;
 use db_engine::engine::UpgradeError;
@@ -7,7 +8,6 @@ use tsinfra_model::k8s::object::ANNOTATION_MEMBER;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Cluster;
 
-use crate::desired::{DesiredCluster, DesiredPool};
 use crate::planner::facts::databases::versions;
 use crate::planner::facts::membership::retired_pools;
 use crate::planner::findings::Findings;
@@ -16,16 +16,17 @@ use crate::planner::model::cluster::ClusterModel;
 use crate::planner::refusal::RefusalDraft;
 
 /// Checks an upgrade that restarts all members at once. The downtime requires consent, and no members may be added or removed.
-pub fn check(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> Findings {
+pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let is_newer = |(from, to): &(&str, &str)| version_numbers(to) >= version_numbers(from);
-    let Some((from, to)) = versions::incompatible_versions(input, name).filter(is_newer) else {
+    let Some((from, to)) = versions::incompatible_versions(input, cluster.name).filter(is_newer)
+    else {
         return found;
     };
-    let address = input.stack.cluster_address(name);
+    let address = &cluster.address;
     let title = cluster.pools.first().map_or("member", |pool| pool.title);
     // A member whose StatefulSet was deleted or scaled down does not join: it restarts with the others.
-    let changes_members = |pool: &DesiredPool| {
+    let changes_members = |pool: &PoolModel<'_>| {
         let live = input
             .observed
             .objects
@@ -42,8 +43,7 @@ pub fn check(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> Fin
         };
         current > pool.replicas() || (current..pool.replicas()).any(is_new)
     };
-    if cluster.pools.iter().any(changes_members)
-        || !retired_pools::pools(input, name, cluster).is_empty()
+    if cluster.pools.iter().any(changes_members) || !retired_pools::pools(input, cluster).is_empty()
     {
         found.block(
             &address,

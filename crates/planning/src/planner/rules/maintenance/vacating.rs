@@ -63,9 +63,9 @@ pub fn check<'a>(
             // A re-created member is empty, so it brings no replica next to another.
             Ok(_) if is_pinned => {}
             Ok(nodes) => {
-                for domain in shared_domains(node, resident, (&destinations, &nodes)) {
+                for domain in shared_domains(node, resident, &destinations, &nodes) {
                     let consent = consent_address(input.stack, cluster.name, domain);
-                    found.merge(require_consent(input, (resident, domain), consent));
+                    found.merge(require_consent(input, resident, domain, consent));
                 }
             }
         }
@@ -250,7 +250,8 @@ fn no_destination(
 fn shared_domains(
     vacated: VacatedNode<'_>,
     resident: &Resident<'_>,
-    (destinations, nodes): (&Destinations<'_>, &[&LiveObject]),
+    destinations: &Destinations<'_>,
+    nodes: &[&LiveObject],
 ) -> Vec<FailureDomain> {
     let Resident { cluster, pool, member, .. } = *resident;
     let is_peer = |role: Role| {
@@ -271,7 +272,8 @@ fn shared_domains(
 /// Safety rule 16: replicas end up on fewer nodes or in fewer zones only with consent.
 fn require_consent(
     input: &PlanInput<'_>,
-    (resident, domain): (&Resident<'_>, FailureDomain),
+    resident: &Resident<'_>,
+    domain: FailureDomain,
     consent: String,
 ) -> Findings {
     let (mut found, name, title) =

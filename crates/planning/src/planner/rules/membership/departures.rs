@@ -17,7 +17,7 @@ pub fn refusal(
     shrinking: &ShrinkingPool<'_>,
     error: DepartureError,
 ) -> RefusalDraft {
-    let (cluster, pool) = (&shrinking.cluster.name, shrinking.desired);
+    let (cluster, pool) = (shrinking.cluster.name, shrinking.desired);
     let address = input.stack.pool_address(cluster, &pool.name);
     let cancel_help = if retired_pools::is_retired(pool) {
         format!(

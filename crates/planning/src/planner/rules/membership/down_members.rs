@@ -16,7 +16,8 @@ use crate::planner::model::pool::PoolModel;
 pub fn find(
     input: &PlanInput<'_>,
     plan: &Plan,
-    (selection, parts): (&Selection, &ObjectOwners),
+    selection: &Selection,
+    parts: &ObjectOwners,
 ) -> Vec<String> {
     let (mut missing, targets) = (BTreeSet::new(), StepTargets::from_plan(plan));
     let is_stopped = |name: &str| input.observed.shutdown(&input.stack.name, name).is_some();

@@ -45,7 +45,7 @@ fn note(input: &PlanInput<'_>, plan: &PlanDraft, model: &PoolModel<'_>) -> Optio
     let spec = members::spec(input.stack, cluster);
     let pool_spec = members::pool_spec(input.stack, cluster, pool);
     let cluster_address = input.stack.cluster_address(&cluster.name);
-    let changes = changes(plan, (&cluster.name, cluster_address.name()));
+    let changes = changes(plan, &cluster.name, cluster_address.name());
     let count = |address: &String| {
         let now = topology.members.get(address).map_or(0, |member| member.regions);
         let (added, removed) = changes.get(host(address)).copied().unwrap_or((0, 0));
@@ -75,7 +75,8 @@ fn note(input: &PlanInput<'_>, plan: &PlanDraft, model: &PoolModel<'_>) -> Optio
 /// steps use the original name and region summaries use the current name.
 fn changes<'a>(
     plan: &'a PlanDraft,
-    (cluster, current_name): (&str, &str),
+    cluster: &str,
+    current_name: &str,
 ) -> BTreeMap<&'a str, (u64, u64)> {
     let mut changes: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     if !plan.moves.contains_key(cluster) {

@@ -1,5 +1,6 @@
 //! Refuses restarts that would take too many members offline at once.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::engine::{MemberState, Topology, TopologyMember, host};
@@ -122,19 +123,15 @@ pub fn refuse_unsafe_restart(
 
 /// The reason that no member of an unchanged pool may restart: a terminating PVC would be deleted, or a member could not start
 /// again.
-pub fn restart_blocker(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> Option<String> {
-    let first = restart_refusals(input, cluster, pool).refusals.pop_first()?;
+pub fn restart_blocker(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<String> {
+    let first = restart_refusals(input, pool).refusals.pop_first()?;
     Some(format!("{}: {} ({})", first.address, first.reason, first.help))
 }
 
 /// The refusals behind [`restart_blocker`], for a restart that the user has requested.
-pub fn restart_refusals(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> Findings {
+pub fn restart_refusals(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let found = terminating_claims::refuse_restart(input, pool);
-    let mut pools = input.model.cluster(cluster).into_iter().flat_map(|it| &it.pools);
-    match pools.find(|it| it.name == pool.name) {
-        Some(pool) if !found.is_refused() => refuse_unschedulable(input, pool),
-        _ => found,
-    }
+    if found.is_refused() { found } else { refuse_unschedulable(input, pool) }
 }
 
 /// Refuses a restart that would interrupt a member's decommissioning (safety rules 2 and 3). Returns true if the restart was
@@ -220,13 +217,12 @@ fn refuse_unschedulable(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
 /// Refuses a restart while a member is stopped by a scale-down without a drain, because that member's replicas are unavailable.
 pub fn check_stopped_members(
     input: &PlanInput<'_>,
-
-    (cluster, pool): (&str, &DesiredPool),
+    cluster: &ClusterModel<'_>,
+    pool: &DesiredPool,
     topology: &Topology,
 ) -> Findings {
     let mut found = Findings::default();
-    let pools = || input.desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
-    let is_declared = |address: &String| pools().any(|pool| pool.addresses.contains(address));
+
     let is_force_removed =
         |address: &String| input.is_declared_lost(&members::pod_at(pool, address));
     let is_running = |address: &String| {
@@ -237,7 +233,7 @@ pub fn check_stopped_members(
     let is_stopped = |(address, member): &(&String, &TopologyMember)| {
         !is_running(address)
             && member.regions > 0
-            && !is_declared(address)
+            && !cluster.declares(address)
             && !is_force_removed(address)
     };
     if let Some((address, _)) = topology.members.iter().find(is_stopped) {

@@ -26,14 +26,12 @@ const NO_SPACE_FIX: &str =
     "keep more members, or expand the volumes of the remaining members first";
 
 /// Reports the departing members that `apply` waits for because they are not ready.
-pub fn report_unready_members(departing_members: &[(u32, DepartingMember)]) -> Findings {
+pub fn report_unready_members(departing_members: &[DepartingMember]) -> Findings {
     let mut found = Findings::default();
     let is_down = |member: &DepartingMember| {
         member.listed.as_ref().is_some_and(|it| it.down_status.is_some())
     };
-    for (_, DepartingMember { pod, .. }) in
-        departing_members.iter().filter(|(_, member)| is_down(member))
-    {
+    for DepartingMember { pod, .. } in departing_members.iter().filter(|member| is_down(member)) {
         let text = format!(
             "{} is not ready, so `apply` waits for it. If the member has failed permanently, force-remove it with \
              `--consent {pod}`.",
@@ -127,14 +125,14 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
 /// user may only have meant to rename the pool.
 pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
-    let name = cluster.name;
-    let pools = retired_pools::pools(input, name, cluster);
+
+    let pools = retired_pools::pools(input, cluster);
     for pool in &pools {
         let live = input.observed.objects.get(&pool.stateful_set);
         if !retired_pools::exists(input, &pool.stateful_set) {
             // The StatefulSet was deleted, but its members may not have been removed from the database.
             if cluster.topology.is_some() {
-                found.merge(check(input, name, pool));
+                found.merge(check(input, cluster, pool));
             }
         } else if live.is_some_and(LiveObject::is_terminating) {
             let help = "wait for the deletion to finish, then plan again";
@@ -144,8 +142,8 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
                 "the StatefulSet is being deleted",
                 help,
             );
-        } else if retired_pools::is_deferred(input, name, cluster) && pool.role != Role::Control {
-            let when = if retired_pools::awaited_pods(input, name, cluster).is_empty() {
+        } else if retired_pools::is_deferred(input, cluster) && pool.role != Role::Control {
+            let when = if retired_pools::awaited_pods(input, cluster).is_empty() {
                 "once all other members are running and the database responds"
             } else {
                 "once the new pods are scheduled and their nodes and zones are known"
@@ -155,8 +153,8 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
                  pool's members, {when}.",
                 pool.stateful_set
             ));
-        } else if !found.merge_refused(check(input, name, pool)) {
-            let address = input.stack.pool_address(name, &pool.name);
+        } else if !found.merge_refused(check(input, cluster, pool)) {
+            let address = input.stack.pool_address(cluster.name, &pool.name);
             let first = match pool.role {
                 Role::Control => "decommissions the pool's members one at a time",
                 _ => "moves the pool's data to the remaining members",
@@ -171,14 +169,14 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
 }
 
 /// Refuses a scale-in whose members cannot be drained now.
-pub fn check(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> Findings {
+pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, pool: &DesiredPool) -> Findings {
     let mut found = Findings::default();
     let shrinking = ShrinkingPool::new(input, cluster, pool);
     if let Some(shrinking) = shrinking
         && let Err(error) = shrinking.departing_members(input)
     {
         let refusal = departures::refusal(input, &shrinking, error);
-        let address = input.stack.pool_address(cluster, &pool.name);
+        let address = input.stack.pool_address(cluster.name, &pool.name);
         let (current, wanted) =
             (count(shrinking.current_replicas as usize, "member"), pool.replicas());
         let reason = if retired_pools::is_retired(pool) {

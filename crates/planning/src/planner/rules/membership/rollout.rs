@@ -1,6 +1,6 @@
 //! Notes and warnings about rolling restarts that are planned, incomplete or deferred.
 
-use db_engine::drivers::driver;
+use crate::planner::model::pool::PoolModel;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
@@ -35,20 +35,19 @@ pub fn note_unready_members(input: &PlanInput<'_>, cluster: &DesiredCluster) -> 
 pub fn note_ignored_limit(
     input: &PlanInput<'_>,
     changes: &Changes,
-    cluster: &str,
-    pool: &DesiredPool,
+    pool: &PoolModel<'_>,
 ) -> Findings {
     let mut found = Findings::default();
-    let Some(declared) = input.stack.clusters.get(cluster) else { return found };
-    let Some(topology) = input.observed.topology(cluster) else {
+
+    let Some(topology) = pool.topology else {
         return found;
     };
     let is_pending = changes.contains_key(&pool.stateful_set)
-        || !input.observed.objects.contains_key(&pool.stateful_set)
+        || pool.live.is_none()
         || members::is_rolling(input, pool);
-    let engine = driver(declared.engine);
+    let engine = pool.engine();
     let configured =
-        engine.info().region_limit_setting.zip(members::max_regions(declared, &pool.name));
+        engine.info().region_limit_setting.zip(members::max_regions(pool.cluster, &pool.name));
     let Some((setting, limit)) = configured.filter(|_| !is_pending && pool.role.stores_data())
     else {
         return found;

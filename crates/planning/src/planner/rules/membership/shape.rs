@@ -29,7 +29,7 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
         // No database responds, so a destroy deletes nothing that belongs to a different one.
         let is_lost = is_uninitialized
             && input.purpose() != PlanPurpose::Destroy
-            && !bootstrap::seeds_are_stopped(input, name, cluster);
+            && !bootstrap::seeds_are_stopped(input, cluster);
         if is_lost && let Some(known) = database::stored_id(input, name) {
             found.block(
                 input.stack.cluster_address(name),
@@ -101,9 +101,10 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
         }
     }
     for (key, live) in database::live_sets(input) {
-        let is_own = |pool: &&PoolModel<'_>| live.label(LABEL_CLUSTER) == Some(&pool.cluster.name);
-        if let Some(pool) = input.model.pool(key).filter(is_own) {
-            found.merge(removals::check(input, &pool.cluster.name, pool));
+        if let Some((cluster, pool)) = input.model.cluster_and_pool(key)
+            && live.label(LABEL_CLUSTER) == Some(cluster.name)
+        {
+            found.merge(removals::check(input, cluster, pool));
         }
     }
     found

@@ -16,8 +16,8 @@ use crate::planner::rules::objects::immutable;
 
 pub fn refuse_unadoptable(
     input: &PlanInput<'_>,
-
-    (key, live): (&ObjectKey, &LiveObject),
+    key: &ObjectKey,
+    live: &LiveObject,
     fields: &[FieldChange],
 ) -> Findings {
     let mut found = Findings::default();

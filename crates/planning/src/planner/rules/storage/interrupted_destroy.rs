@@ -29,11 +29,10 @@ pub fn report_leftover_volumes(input: &PlanInput<'_>) -> Findings {
         let claim_exists = |claim: &ObjectKey, uid: &str| {
             input.observed.objects.get(claim).is_some_and(|live| live.uid() == uid)
         };
-        let Some(desired) = input.desired.clusters.get(cluster) else { continue };
+        let Some(model) = input.model.cluster(cluster) else { continue };
         let Some((claim, uid)) = claims::released_claim(live) else { continue };
-        let retired =
-            retired.entry(cluster).or_insert_with(|| retired_pools::pools(input, cluster, desired));
-        let mut pools = desired.pools.iter().chain(&*retired);
+        let retired = retired.entry(cluster).or_insert_with(|| retired_pools::pools(input, model));
+        let mut pools = model.desired.pools.iter().chain(&*retired);
         if !pools.any(|pool| retired_pools::ordinal_above(input, pool, &claim).is_some()) {
             leftovers.entry((cluster, claim_exists(&claim, uid))).or_default().push(key);
         }

@@ -1,5 +1,6 @@
 //! A sequence of backup steps, from the start of their Jobs to the deletion of those Jobs.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use tsinfra_model::backup::job::{DEADLINE_SECONDS, inherited_spec};
@@ -9,7 +10,6 @@ use tsinfra_model::plan::step::{Action, Risk, Step, StepId, StepName};
 use tsinfra_model::stack::Repository;
 use tsinfra_model::wording::summarize_names;
 
-use crate::desired::DesiredCluster;
 use crate::desired::pod::images;
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
@@ -17,46 +17,43 @@ use crate::planner::input::PlanInput;
 pub struct TaskChain<'a> {
     /// The address of the backup, or of the restored cluster.
     address: String,
-    cluster: &'a DesiredCluster,
+    cluster: &'a ClusterModel<'a>,
     repository: Repository,
     after: BTreeSet<StepId>,
 }
 
 impl<'a> TaskChain<'a> {
-    /// Adds the step that starts the Jobs: one beside each of `members`, or a single one if there are none.
-    pub fn open(
-        (input, plan): (&PlanInput<'_>, &mut PlanDraft),
-        (address, cluster): (String, &'a DesiredCluster),
-        (repository, create): (&Repository, bool),
-        members: Vec<String>,
+    pub fn new(
+        input: &PlanInput<'_>,
+        address: String,
+        cluster: &'a ClusterModel<'a>,
+        repository: &Repository,
         after: BTreeSet<StepId>,
     ) -> Self {
-        let repository = Repository {
-            image: images::resolve(input.stack, &repository.image),
-            ..repository.clone()
-        };
+        let image = images::resolve(input.stack, &repository.image);
+        Self { address, cluster, repository: Repository { image, ..repository.clone() }, after }
+    }
+
+    /// Adds the step that starts the Jobs: one beside each of `members`, or a single one if there
+    /// are none. `create` allows the Jobs to create the repository.
+    pub fn open(&mut self, plan: &mut PlanDraft, members: Vec<String>, create: bool) {
         let names: Vec<&str> = members.iter().map(String::as_str).collect();
         let beside = if names.is_empty() {
             String::new()
         } else {
             format!(" beside {}", summarize_names(&names))
         };
-        let title = format!("start restic{beside}, and open {}", repository.title());
-        let jobs =
-            if members.is_empty() {
-                // The files in a PVC belong to the members' user.
+        let title = format!("start restic{beside}, and open {}", self.repository.title());
+        let jobs = if members.is_empty() {
+            // The files in a PVC belong to the members' user.
 
-                let pool = cluster.pools.iter().find(|it| it.role.stores_data());
-                let set = pool.and_then(|it| input.desired.objects.get(&it.stateful_set));
-                JobPlacement::Anywhere(inherited_spec(set.map_or(&serde_json::Value::Null, |it| {
-                    StatefulSetView(&it.manifest).template().0
-                })))
-            } else {
-                JobPlacement::Members(members)
-            };
-        let mut chain = Self { address, cluster, repository, after };
-        chain.then(plan, BackupTask::Open { jobs, create }, title, "restic runs in Jobs");
-        chain
+            let pool = self.cluster.storage_pools().next();
+            let template = pool.map(|pool| StatefulSetView(pool.manifest).template().0);
+            JobPlacement::Anywhere(inherited_spec(template.unwrap_or(&serde_json::Value::Null)))
+        } else {
+            JobPlacement::Members(members)
+        };
+        self.then(plan, BackupTask::Open { jobs, create }, title, "restic runs in Jobs");
     }
 
     pub fn then(
@@ -66,14 +63,15 @@ impl<'a> TaskChain<'a> {
         title: impl Into<String>,
         because: &str,
     ) -> StepId {
-        self.then_with_risk(plan, task, (title.into(), because), Risk::None)
+        self.then_with_risk(plan, task, title.into(), because, Risk::None)
     }
 
     pub fn then_with_risk(
         &mut self,
         plan: &mut PlanDraft,
         task: BackupTask,
-        (title, because): (String, &str),
+        title: String,
+        because: &str,
         risk: Risk,
     ) -> StepId {
         let name = StepName::Backup(&self.address, task.word());

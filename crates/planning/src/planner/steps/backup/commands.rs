@@ -17,9 +17,9 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
         BackupRequest::Create(names) | BackupRequest::List(names) => names.as_slice(),
         BackupRequest::Record { backup, .. } => std::slice::from_ref(backup),
         BackupRequest::Restore { cluster, source, part } => {
-            let is_named = |name: &str| input.stack.cluster_address(name).name() == cluster;
-            for (_, desired) in input.desired.clusters.iter().filter(|(name, _)| is_named(name)) {
-                restore::database(input, plan, desired, source, part);
+            let clusters = input.model.clusters.iter();
+            for named in clusters.filter(|model| model.address.name() == cluster) {
+                restore::database(input, plan, named, source, part);
             }
             return;
         }
@@ -27,13 +27,13 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
     // The backups of one cluster use the same Jobs, and those in one repository would lock each other out of retention.
     let mut last: BTreeMap<String, StepId> = BTreeMap::new();
     for backup in names.iter().filter_map(|name| input.stack.backups.get(name)) {
-        let Some(cluster) = input.desired.clusters.get(&backup.cluster) else { continue };
+        let Some(cluster) = input.model.cluster(&backup.cluster) else { continue };
         let shared = [backup.cluster.clone(), backup.repository.title()];
         let after: BTreeSet<StepId> =
             shared.iter().filter_map(|it| last.get(it).cloned()).collect();
         let end = if let BackupRequest::Create(_) = request {
-            match create::exporting_members(input, cluster) {
-                Ok(members) => create::steps(input, plan, (backup, cluster), members, after),
+            match create::exporting_members(cluster) {
+                Ok(members) => create::steps(input, plan, backup, cluster, members, after),
                 Err(why) => {
                     let reason = format!(
                         "{} cannot be backed up now: {why}",
@@ -49,13 +49,9 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
                 }
             }
         } else {
-            let mut chain = TaskChain::open(
-                (input, plan),
-                (backup.address(), cluster),
-                (&backup.repository, false),
-                Vec::new(),
-                after,
-            );
+            let mut chain =
+                TaskChain::new(input, backup.address(), cluster, &backup.repository, after);
+            chain.open(plan, Vec::new(), false);
             if let BackupRequest::Record { id, seconds, .. } = request {
                 chain.then(
                     plan,

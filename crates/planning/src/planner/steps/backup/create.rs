@@ -1,8 +1,8 @@
 //! Plans one backup: the cut, the upload, the manifest and retention.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
-use db_engine::drivers::driver;
 use db_engine::engine::host;
 use tsinfra_model::backup::catalog::BackupSummary;
 use tsinfra_model::backup::task::BackupTask;
@@ -13,20 +13,14 @@ use tsinfra_model::stack::{BackupRequest, BackupSpec};
 use tsinfra_model::wording::{count, summarize_names};
 
 use super::chain::TaskChain;
-use crate::desired::DesiredCluster;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::input::PlanInput;
 
 /// Returns the pods of the members that store data, or why they cannot all be used now.
-pub fn running_members(
-    input: &PlanInput<'_>,
-    cluster: &DesiredCluster,
-) -> Result<Vec<String>, String> {
-    let name = &cluster.database.cluster;
-    let topology =
-        input.observed.topology(name).ok_or("the database is not running, or does not respond")?;
-    let pools = cluster.pools.iter().filter(|pool| pool.role.stores_data());
+pub fn running_members(cluster: &ClusterModel<'_>) -> Result<Vec<String>, String> {
+    let topology = cluster.topology.ok_or("the database is not running, or does not respond")?;
+    let pools = cluster.storage_pools();
     let declared: BTreeSet<&String> = pools.flat_map(|pool| &pool.addresses).collect();
     // The stack may have removed a member that still holds data.
     let members = topology
@@ -40,19 +34,15 @@ pub fn running_members(
 }
 
 /// Like [`running_members`], and also requires that the cluster's data is complete and at rest.
-pub fn exporting_members(
-    input: &PlanInput<'_>,
-    cluster: &DesiredCluster,
-) -> Result<Vec<String>, String> {
-    let (name, members) = (&cluster.database.cluster, running_members(input, cluster)?);
-    let state = input.observed.inventory.as_ref().and_then(|it| it.clusters.get(name));
+pub fn exporting_members(cluster: &ClusterModel<'_>) -> Result<Vec<String>, String> {
+    let members = running_members(cluster)?;
+    let state = cluster.state;
     if state.is_some_and(|it| it.restoring.contains("")) {
         return Err("the cluster's restore is not complete".to_owned());
     }
-    let copies_files = driver(cluster.database.engine).info().replication.is_some();
-    input
-        .observed
-        .topology(name)
+    let copies_files = cluster.engine.info().replication.is_some();
+    cluster
+        .topology
         .and_then(|it| it.busy_reason())
         .filter(|_| copies_files)
         .map_or(Ok(members), Err)
@@ -62,21 +52,14 @@ pub fn exporting_members(
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (backup, cluster): (&BackupSpec, &DesiredCluster),
+    backup: &BackupSpec,
+    cluster: &ClusterModel<'_>,
     members: Vec<String>,
     after: BTreeSet<StepId>,
 ) -> StepId {
-    let (address, suspect) = (
-        input.stack.cluster_address(&backup.cluster),
-        unrepaired(input.observed, &cluster.database),
-    );
-    let mut chain = TaskChain::open(
-        (input, plan),
-        (backup.address(), cluster),
-        (&backup.repository, true),
-        members,
-        after,
-    );
+    let (address, suspect) = (&cluster.address, unrepaired(input.observed, &cluster.database));
+    let mut chain = TaskChain::new(input, backup.address(), cluster, &backup.repository, after);
+    chain.open(plan, members, true);
     let survey = BackupTask::Survey { name: backup.name.clone() };
     chain.then(
         plan,
@@ -115,8 +98,7 @@ pub fn steps(
             summarize_names(&names)
         ));
     }
-    let omissions =
-        driver(cluster.database.engine).info().backups.map(|it| it.omissions()).unwrap_or_default();
+    let omissions = cluster.engine.info().backups.map(|it| it.omissions()).unwrap_or_default();
     plan.findings.note(format!("Backups of {address} do not contain: {}.", omissions.join("; ")));
     chain.close(plan, Some(&backup.name))
 }
@@ -142,7 +124,8 @@ fn expire(
     chain.then_with_risk(
         plan,
         BackupTask::Expire { ids, keep: backup.keep },
-        (title, &because),
+        title,
+        &because,
         risk,
     );
 }

@@ -3,10 +3,10 @@
 //! The state records a restore until it is verified. The client Service of a restored cluster is created last, so a cluster that
 //! has the Service is never restored again.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
-use db_engine::drivers::driver;
 use db_engine::engine::host;
 use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::task::{BackupTask, RestoreTarget};
@@ -16,7 +16,7 @@ use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
 
 use super::chain::TaskChain;
 use super::create::running_members;
-use crate::desired::{DesiredCluster, services};
+use crate::desired::services;
 use crate::planner::draft::{PlanDraft, create_id};
 use crate::planner::facts::databases::restores::{
     ClusterRestore, cluster_restore, is_recorded, skip_consent,
@@ -25,24 +25,32 @@ use crate::planner::input::PlanInput;
 use crate::planner::refusal::RefusalDraft;
 use crate::planner::steps::waits;
 
+pub struct Restore<'a> {
+    pub source: &'a RestoreSource,
+    /// The database to restore, or `None` for the whole cluster.
+    pub part: Option<&'a DatabaseRestore>,
+    pub target: RestoreTarget,
+    /// The pod that loads the data.
+    pub loader: String,
+}
+
 /// Plans the restore of a whole cluster after the steps in `after`. Returns the step that admits clients, and the step that it must
 /// follow.
 pub fn cluster(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     mut after: BTreeSet<StepId>,
 ) -> Option<(StepId, StepId)> {
-    let (declared, address) = (input.stack.clusters.get(name)?, input.stack.cluster_address(name));
-    let (source, target) = match cluster_restore(input, name) {
+    let (source, target) = match cluster_restore(input, cluster.name) {
         ClusterRestore::None => return None,
         ClusterRestore::Due(source, target) => (source, target),
         ClusterRestore::Abandoned { is_confirmed: true } => {
-            plan.findings.used_consents.insert(skip_consent(input, name));
+            plan.findings.used_consents.insert(skip_consent(input, cluster.name));
             return None;
         }
         ClusterRestore::Abandoned { is_confirmed: false } => {
-            let consent = skip_consent(input, name);
+            let consent = skip_consent(input, cluster.name);
             let help = format!(
                 "add the `restore` key again to finish the restore. To admit clients to the incomplete data, confirm with --consent {consent}"
             );
@@ -50,38 +58,35 @@ pub fn cluster(
                 "the cluster's restore is not complete, and the stack no longer has `restore`",
                 help,
             );
-            plan.findings.refuse(&address, Rule::Backup, refusal.with_consents([consent]));
+            plan.findings.refuse(&cluster.address, Rule::Backup, refusal.with_consents([consent]));
             return None;
         }
     };
     for pool in cluster.pools.iter().filter(|pool| pool.role != Role::Control) {
-        waits::ensure_pool_wait(input, plan, name, pool, "a restore needs a running database");
+        waits::ensure_pool_wait(input, plan, pool, "a restore needs a running database");
     }
-    after.extend(cluster.pools.iter().flat_map(|pool| waits::join_steps(name, pool)));
-    let pool = cluster.pools.iter().find(|pool| pool.role.stores_data())?;
+    after.extend(cluster.pools.iter().flat_map(|pool| waits::join_steps(pool)));
+    let pool = cluster.storage_pools().next()?;
     let loader = tsinfra_model::names::pod(&pool.stateful_set, 0).name;
-    let last = steps(input, plan, (cluster, loader), (source, None, target), after);
-    Some((create_id(&services::client_key(input.stack, declared)), last))
+    let last = steps(input, plan, cluster, &Restore { source, part: None, target, loader }, after);
+    Some((create_id(&services::client_key(input.stack, cluster.declared)), last))
 }
 
 /// Plans `tsinfra restore`.
 pub fn database(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
     source: &RestoreSource,
     part: &DatabaseRestore,
 ) {
     let name = &cluster.database.cluster;
     let address = input.stack.cluster_address(name);
     match check(input, plan, cluster, part) {
-        Ok((loader, target)) => drop(steps(
-            input,
-            plan,
-            (cluster, loader),
-            (source, Some(part), target),
-            BTreeSet::new(),
-        )),
+        Ok((loader, target)) => {
+            let restore = Restore { source, part: Some(part), target, loader };
+            steps(input, plan, cluster, &restore, BTreeSet::new());
+        }
         Err(refusal) => plan.findings.refuse(address, Rule::Backup, refusal),
     }
 }
@@ -90,13 +95,12 @@ pub fn database(
 fn check(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
     part: &DatabaseRestore,
 ) -> Result<(String, RestoreTarget), RefusalDraft> {
     let (name, target) = (&cluster.database.cluster, &part.target);
     let help = "restore the backup into a new cluster with the `restore` key, and copy the rows from there";
-    let engine =
-        driver(cluster.database.engine).info().backups.filter(|_| cluster.database.url.is_none());
+    let engine = cluster.engine.info().backups.filter(|_| cluster.database.url.is_none());
     let engine = engine.ok_or_else(|| {
         RefusalDraft::new("the cluster's engine or its `connect.url` rules out a restore", help)
     })?;
@@ -106,7 +110,7 @@ fn check(
         let help = if can_rename { "choose a different name for --as" } else { help };
         engine.check_rename(&part.database, target).map_err(|why| RefusalDraft::new(why, help))?;
     }
-    let members = running_members(input, cluster)
+    let members = running_members(cluster)
         .map_err(|why| RefusalDraft::new(why, "run `tsinfra status STACK` for the next step"))?;
     let topology = input.observed.topology(name);
     let is_declared = |pod: &&String| {
@@ -148,19 +152,13 @@ fn check(
 fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (cluster, loader): (&DesiredCluster, String),
-    (source, part, target): (&RestoreSource, Option<&DatabaseRestore>, RestoreTarget),
+    cluster: &ClusterModel<'_>,
+    restore: &Restore<'_>,
     after: BTreeSet<StepId>,
 ) -> StepId {
-    let address = input.stack.cluster_address(&cluster.database.cluster);
-    let subject = (address.to_string(), cluster);
-    let mut chain = TaskChain::open(
-        (input, plan),
-        subject,
-        (&source.repository, false),
-        vec![loader.clone()],
-        after,
-    );
+    let (&Restore { source, part, target, ref loader }, address) = (restore, &cluster.address);
+    let mut chain = TaskChain::new(input, address.to_string(), cluster, &source.repository, after);
+    chain.open(plan, vec![loader.clone()], false);
     let backup = match (&source.id, target) {
         (Some(id), _) => format!("backup {id}"),
         (None, RestoreTarget::Resumed) => {
@@ -186,7 +184,8 @@ fn steps(
     chain.then_with_risk(
         plan,
         BackupTask::Load,
-        (format!("restore {what}, through {loader}"), "a restore was requested"),
+        format!("restore {what}, through {loader}"),
+        "a restore was requested",
         risk,
     );
     let bounds = part.into_iter().flat_map(|it| [("from", it.from), ("before", it.to)]);

@@ -1,6 +1,7 @@
 //! Relates the risky steps of a plan to the backups of their cluster: shows the age of those backups, and takes one first if the
 //! stack sets `before_risky_steps`.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::engine::TopologyPart;
@@ -17,7 +18,6 @@ use tsinfra_model::stack::{BackupRequest, BackupSpec};
 use tsinfra_model::wording::approximate_duration;
 
 use super::create;
-use crate::desired::DesiredCluster;
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
 use crate::planner::refusal::RefusalDraft;
@@ -46,7 +46,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Vec<SafetyBackup> {
     let mut planned: Vec<SafetyBackup> = Vec::new();
     for backup in input.stack.backups.values() {
         let steps = clusters.get(backup.cluster.as_str()).filter(|steps| !steps.at_risk.is_empty());
-        let Some((steps, cluster)) = steps.zip(input.desired.clusters.get(&backup.cluster)) else {
+        let Some((steps, cluster)) = steps.zip(input.model.cluster(&backup.cluster)) else {
             continue;
         };
         plan.findings.note_for(&steps.at_risk, describe(input, backup));
@@ -66,7 +66,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Vec<SafetyBackup> {
             Ok(members) => {
                 let after =
                     planned.last().map(|earlier| earlier.last_step.clone()).into_iter().collect();
-                let last_step = create::steps(input, plan, (backup, cluster), members, after);
+                let last_step = create::steps(input, plan, backup, cluster, members, after);
                 planned.push(SafetyBackup { last_step, changes: steps.acting.clone() });
             }
             Err(refusal) => {
@@ -81,12 +81,12 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Vec<SafetyBackup> {
 fn check(
     input: &PlanInput<'_>,
     backup: &BackupSpec,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
 ) -> Result<Vec<String>, RefusalDraft> {
     let required = "`before_risky_steps` requires a backup before this plan";
     let skip =
         format!("continue without a new backup, confirm with --consent {}", backup.address());
-    let members = create::exporting_members(input, cluster)
+    let members = create::exporting_members(cluster)
         .map_err(|why| RefusalDraft::new(format!("{required}, but {why}"), format!("to {skip}")))?;
     // The new backup would be the newest, so the restore would write the live rows back.
     if let Operation::Backup { request: BackupRequest::Restore { source, .. }, .. } =
@@ -106,11 +106,11 @@ fn check(
 }
 
 /// True if the members run different images, and the database cannot list its databases until the upgrade has finished.
-fn is_upgrade_blocking_backup(input: &PlanInput<'_>, cluster: &DesiredCluster) -> bool {
+fn is_upgrade_blocking_backup(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     let pods = cluster.pools.iter().flat_map(|pool| input.observed.pods_of(&pool.stateful_set));
     let images: BTreeSet<&str> =
         pods.filter_map(|(_, pod)| pod.as_pod().main_container()?.image()).collect();
-    let topology = input.observed.topology(&cluster.database.cluster);
+    let topology = cluster.topology;
     images.len() > 1
         && topology.is_some_and(|topology| topology.unknown.contains_key(&TopologyPart::Databases))
 }

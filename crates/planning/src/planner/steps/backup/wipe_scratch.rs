@@ -28,13 +28,13 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Option<BTreeSet<Obj
         return None;
     }
     for (key, claim) in local(Kind::PersistentVolumeClaim) {
-        let step = deletion(plan, (key, claim), BECAUSE, BTreeSet::new());
+        let step = deletion(plan, key, claim, BECAUSE, BTreeSet::new());
         plan.add_step(delete_id(key), Step { risk: Risk::Deletes, ..step });
     }
     let unbound = local(Kind::PersistentVolume).filter(|(_, live)| {
         live.claim_ref().is_none_or(|it| !input.observed.objects.contains_key(&it))
     });
-    let jobs = unbound.filter_map(|volume| delete_volume(input, plan, volume)).collect();
+    let jobs = unbound.filter_map(|(key, live)| delete_volume(input, plan, key, live)).collect();
     (plan.steps.all().next().is_some()).then_some(jobs)
 }
 
@@ -42,14 +42,15 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Option<BTreeSet<Obj
 fn delete_volume(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (key, live): (&ObjectKey, &LiveObject),
+    key: &ObjectKey,
+    live: &LiveObject,
 ) -> Option<ObjectKey> {
     let (tier, directory) =
         (input.stack.storage.get(live.label(LABEL_TIER)?)?, preparation::directory(&live.value)?);
     let Some(((job, manifest), claim)) =
         preparation::scrub(input.stack, tier, live).zip(live.as_volume().claim_uid())
     else {
-        delete(plan, (key, live), BECAUSE, BTreeSet::new());
+        delete(plan, key, live, BECAUSE, BTreeSet::new());
         return None;
     };
     let belongs = Expect::BelongsTo {
@@ -57,10 +58,10 @@ fn delete_volume(
         uid: live.uid().to_owned(),
         claim: claim.to_owned(),
     };
-    let task = directory_job((&job, &manifest), ("wipe", &directory), BECAUSE.to_owned());
+    let task = directory_job(&job, &manifest, "wipe", &directory, BECAUSE.to_owned());
     let wiped =
         HelperJob { is_suspended: true, expects: vec![belongs], risk: Risk::Deletes, ..task }
             .steps(input, plan);
-    delete(plan, (key, live), BECAUSE, [wiped].into());
+    delete(plan, key, live, BECAUSE, [wiped].into());
     Some(job)
 }

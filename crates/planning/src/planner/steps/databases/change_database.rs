@@ -3,6 +3,8 @@
 //!
 //! A password change runs first. Starting members get the new password, and the TDengine image exits if the database rejects it.
 
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::{DatabaseChange, DatabaseCondition, SPLIT};
@@ -14,7 +16,7 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
 use tsinfra_model::stack::Cluster;
 
-use crate::desired::{DesiredCluster, DesiredPool, members};
+use crate::desired::members;
 use crate::planner::draft::{PlanDraft, create_id};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{database, database_consents};
@@ -34,68 +36,69 @@ const PASSWORD: &str = "password";
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     mut after: BTreeSet<StepId>,
 ) {
-    let Some(declared) = input.stack.clusters.get(name) else { return };
     let Some(pool) = cluster.seed_pool() else { return };
     let seeds: Vec<String> = (0..pool.replicas())
         .map(|it| members::address(input.stack, &pool.stateful_set.name, it))
         .collect();
-    let Some(topology) = database::expected_topology(input, &plan.changes, (name, cluster), &seeds)
-    else {
-        return plan.findings.merge(database::report_unreachable(input, declared));
+    let Some(topology) = database::expected_topology(input, &plan.changes, cluster, &seeds) else {
+        return plan.findings.merge(database::report_unreachable(input, cluster.declared));
     };
-    plan.findings.merge(database::report_undeclared(input, declared, &topology));
-    let spec = members::spec(input.stack, declared);
-    plan.findings.merge(database::warn(input, declared, (&spec, &topology)));
-    let due = driver(declared.engine).pending_changes(&spec, &seeds, &topology);
-    let from_secrets = || rules::databases::secret_settings::pending_changes(declared, &topology);
+    plan.findings.merge(database::report_undeclared(input, cluster.declared, &topology));
+    let spec = members::spec(input.stack, cluster.declared);
+    plan.findings.merge(database::warn(input, cluster.declared, &spec, &topology));
+    let due = cluster.engine.pending_changes(&spec, &seeds, &topology);
+    let from_secrets =
+        || rules::databases::secret_settings::pending_changes(cluster.declared, &topology);
     let changes = match due.and_then(|changes| Ok([changes, from_secrets()?].concat())) {
         Ok(changes) => changes,
         Err(refused) => {
-            let address = input.stack.cluster_address(name);
+            let address = &cluster.address;
             refused
                 .into_iter()
                 .for_each(|it| plan.findings.block(&address, Rule::Database, it.reason, it.help));
             return;
         }
     };
-    plan.findings.merge(database_consents::check(input, declared, (&topology, &changes)));
+    plan.findings.merge(database_consents::check(input, cluster.declared, &topology, &changes));
     let (changes, deferred) =
-        database::defer_unsafe_changes(input, &plan.changes, (name, cluster), &topology, changes);
+        database::defer_unsafe_changes(input, &plan.changes, cluster, &topology, changes);
     plan.findings.merge(deferred);
     let (splits, changes): (Vec<_>, Vec<_>) = changes.into_iter().partition(|it| it.name == SPLIT);
     for change in splits {
         // Changing the size does not disturb running replica moves.
-        let expects =
-            vec![Expect::OnlyMoves { object: pool.stateful_set.clone(), cluster: name.to_owned() }];
-        if let Some(step) = step(input, cluster, (name, pool), change, [login_id(name)].into()) {
-            plan.add_statement(name, SPLIT, Step { expects, ..step });
+        let expects = vec![Expect::OnlyMoves {
+            object: pool.stateful_set.clone(),
+            cluster: cluster.name.to_owned(),
+        }];
+        if let Some(step) = step(input, cluster, pool, change, [login_id(cluster.name)].into()) {
+            plan.add_statement(cluster.name, SPLIT, Step { expects, ..step });
         }
     }
     if !changes.is_empty() {
-        after = waits::wait_idle(input, plan, (name, ""), IDLE_TIMEOUT_SECONDS, after);
+        after = waits::wait_idle(plan, cluster, "", IDLE_TIMEOUT_SECONDS, after);
     }
     for change in changes {
         let change_name = change.name.clone();
         let is_loss =
-            database_consents::deletes_rows(declared.engine, &topology, &change.condition);
-        let Some(mut step) = step(input, cluster, (name, pool), change, after.clone()) else {
+            database_consents::deletes_rows(cluster.declared.engine, &topology, &change.condition);
+        let Some(mut step) = step(input, cluster, pool, change, after.clone()) else {
             continue;
         };
         if is_loss {
             step.risk = Risk::Deletes;
         }
-        after = [plan.add_statement(name, &change_name, step)].into();
+        after = [plan.add_statement(cluster.name, &change_name, step)].into();
     }
 }
 
 /// Builds the step that applies a database change to its member, or else to `pool`. `None` if a pod to restart is missing.
 pub fn step(
     input: &PlanInput<'_>,
-    cluster: &DesiredCluster,
-    (name, pool): (&str, &DesiredPool),
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
     change: DatabaseChange,
     after: BTreeSet<StepId>,
 ) -> Option<Step> {
@@ -105,14 +108,14 @@ pub fn step(
         ..pool.stateful_set.clone()
     };
     let subject = change.member.as_ref().map_or_else(|| pool.stateful_set.clone(), pod_key);
-    let expects = vec![Expect::Idle { object: subject.clone(), cluster: name.to_owned() }];
+    let expects = vec![Expect::Idle { object: subject.clone(), cluster: cluster.name.to_owned() }];
     let action = match change.statement {
         Some(statement) => {
             Action::Execute { member: subject, database: cluster.database.clone(), statement }
         }
         None => {
             let pod = input.observed.objects.get(&subject)?;
-            handover::restart_in_pod(input, name, (&subject, pod))?
+            handover::restart_in_pod(cluster.engine, &subject, pod)?
         }
     };
     let is_quick = matches!(
@@ -126,7 +129,7 @@ pub fn step(
             | DatabaseCondition::GroupCount { .. }
             | DatabaseCondition::ReadOnly { .. }
     );
-    let until = Until::Database { cluster: name.to_owned(), fact: change.condition };
+    let until = Until::Database { cluster: cluster.name.to_owned(), fact: change.condition };
     // If the restarted member becomes leader again, the next plan restarts it once more.
     let timeout = match action {
         Action::Restart { .. } => pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS,
@@ -149,32 +152,26 @@ pub fn login_id(cluster: &str) -> StepId {
 }
 
 /// Adds the password step if needed, or notes that the cluster uses the default password.
-pub fn add_password_step(
-    input: &PlanInput<'_>,
-    plan: &mut PlanDraft,
-    name: &str,
-    cluster: &DesiredCluster,
-) {
-    let Some(declared) = input.stack.clusters.get(name) else { return };
-    let Some(topology) = input.observed.topology(name) else {
+pub fn add_password_step(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
+    let Some(topology) = cluster.topology else {
         return;
     };
-    let change = match &declared.credentials {
+    let change = match &cluster.declared.credentials {
         None => {
             return plan
                 .findings
-                .merge(rules::databases::login::note_default_password(input, declared));
+                .merge(rules::databases::login::note_default_password(input, cluster.declared));
         }
-        Some(secret) => password_change(input, declared, secret, topology.login),
+        Some(secret) => password_change(input, cluster.declared, secret, topology.login),
     };
     let Some((change, pool)) = change.zip(cluster.seed_pool()) else { return };
-    let secret = members::password::key(input.stack, declared);
+    let secret = members::password::key(input.stack, cluster.declared);
     let after = secret.iter().map(|key| create_id(key).if_planned()).collect();
-    let step = step(input, cluster, (name, pool), change, after);
+    let step = step(input, cluster, pool, change, after);
     // The password is set even if the database is busy, because members may need it to recover.
     let step = step.map(|step| Step { expects: Vec::new(), ..step });
     if let Some(step) = step {
-        plan.add_statement(name, PASSWORD, step);
+        plan.add_statement(cluster.name, PASSWORD, step);
     }
 }
 

@@ -1,13 +1,12 @@
 //! Clears stalled replication: one step lowers the size of WAL files for a moment, and the next step restores it.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
-use db_engine::drivers::driver;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 use tsinfra_model::stack::Repair;
 
-use crate::desired::DesiredCluster;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::{Lag, lag};
 use crate::planner::input::PlanInput;
@@ -27,20 +26,18 @@ enum Phase {
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    name: &str,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
 ) -> Option<Vec<StepId>> {
-    let declared = input.stack.clusters.get(name)?;
-    let engine = driver(declared.engine).info().replication?;
+    let engine = cluster.engine.info().replication?;
     let Lag { stalled, stalled_senders, .. } =
         lag(input.observed, &cluster.database).unwrap_or_default();
-    let entry = input.observed.inventory.as_ref().and_then(|it| it.clusters.get(name));
+    let entry = cluster.state;
     let is_lowered = entry.is_some_and(|it| it.is_wal_size_lowered);
-    let topology = input.observed.topology(name)?;
+    let topology = cluster.topology?;
     if stalled.is_empty() && !(is_lowered && topology.all_running()) {
         return None;
     }
-    let pool = cluster.pools.iter().find(|pool| pool.role.stores_data())?;
+    let pool = cluster.storage_pools().next()?;
     if let Some(link) = stalled.first() {
         plan.findings.note_for([&pool.stateful_set], format!("Replication is stalled: {link}."));
     }
@@ -50,22 +47,24 @@ pub fn steps(
         if stalled.is_empty() { &[Phase::Restore][..] } else { &[Phase::Lower, Phase::Restore] };
     for phase in phases {
         for member in &members {
-            let [lower, restore] = engine.clear_stall(&declared.settings, *member);
+            let [lower, restore] = engine.clear_stall(&cluster.declared.settings, *member);
             let mut change = if *phase == Phase::Lower { lower } else { restore };
             // A member is down, so these steps must not depend on another query of the database.
             change.statement = Some(topology.with_ids(&change.statement?).ok()?);
             let after = ids.last().into_iter().cloned().collect();
-            let step = change_database::step(input, cluster, (name, pool), change, after)?;
+            let step = change_database::step(input, cluster, pool, change, after)?;
             // The last step of a phase has the phase's id and its wait.
             let (id, until) = match (phase, member.filter(|_| Some(member) != members.last())) {
-                (Phase::Lower, Some(it)) => (StepName::RollWalOn(name, host(it)), Until::Accepted),
+                (Phase::Lower, Some(it)) => {
+                    (StepName::RollWalOn(cluster.name, host(it)), Until::Accepted)
+                }
                 (Phase::Restore, Some(it)) => {
-                    (StepName::ResetWalOn(name, host(it)), Until::Accepted)
+                    (StepName::ResetWalOn(cluster.name, host(it)), Until::Accepted)
                 }
                 (Phase::Lower, None) => {
-                    (StepName::RollWal(name), Until::Elapsed { seconds: LOWERED_SECONDS })
+                    (StepName::RollWal(cluster.name), Until::Elapsed { seconds: LOWERED_SECONDS })
                 }
-                (Phase::Restore, None) => (StepName::ResetWal(name), step.until.clone()),
+                (Phase::Restore, None) => (StepName::ResetWal(cluster.name), step.until.clone()),
             };
             let repair = Some(Repair::RestartStuck);
             ids.push(plan.add_step(id, Step { expects: Vec::new(), until, repair, ..step }));

@@ -3,15 +3,15 @@
 //! A new IoTDB cluster starts with the vendor's default password, so its password is set once its members have joined. The client
 //! Service is created last. After an interruption, the missing Service shows that the password step may still be due.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use db_engine::database_change::{DatabaseChange, DatabaseCondition};
-use db_engine::drivers::driver;
 use db_engine::statement::HIDDEN;
 use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 
-use crate::desired::{DesiredCluster, services};
+use crate::desired::services;
 use crate::planner::draft::{PlanDraft, create_id, update_id};
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
@@ -29,25 +29,24 @@ const EXPIRED: &str = "password-cache";
 pub fn set(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     mut joined: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    if let Some(step) = step(input, (name, cluster), &joined) {
-        joined.insert(plan.add_step(StepName::Execute(name, SET), step));
+    if let Some(step) = step(input, cluster, &joined) {
+        joined.insert(plan.add_step(StepName::Execute(cluster.name, SET), step));
     }
     joined
 }
 
 fn step(
     input: &PlanInput<'_>,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     after: &BTreeSet<StepId>,
 ) -> Option<Step> {
-    let declared = input.stack.clusters.get(name)?;
-    let (engine, secret) = (driver(declared.engine), declared.credentials.as_ref()?);
+    let (engine, secret) = (cluster.engine, cluster.declared.credentials.as_ref()?);
     let has_service =
-        input.observed.objects.contains_key(&services::client_key(input.stack, declared));
-    if engine.members_receive_password() || has_service || input.observed.topology(name).is_some() {
+        input.observed.objects.contains_key(&services::client_key(input.stack, cluster.declared));
+    if engine.members_receive_password() || has_service || cluster.topology.is_some() {
         return None;
     }
     let (statement, (user, _)) = (engine.set_password(HIDDEN)?, engine.info().default_login);
@@ -65,8 +64,7 @@ fn step(
         statement: Some(statement),
         condition: DatabaseCondition::PasswordSet,
     };
-    let step =
-        change_database::step(input, cluster, (name, cluster.seed_pool()?), change, after.clone())?;
+    let step = change_database::step(input, cluster, cluster.seed_pool()?, change, after.clone())?;
     Some(Step { expects: Vec::new(), ..step })
 }
 
@@ -75,33 +73,32 @@ fn step(
 pub fn before_clients(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
 ) -> (Vec<StepId>, BTreeSet<StepId>) {
-    let Some(declared) = input.stack.clusters.get(name) else { return Default::default() };
-    let service = services::client_key(input.stack, declared);
+    let service = services::client_key(input.stack, cluster.declared);
     let mut opening = vec![create_id(&service), update_id(&service)];
     opening.retain(|id| plan.steps.contains(id));
-    let initial = StepId::from(StepName::Execute(name, SET));
+    let initial = StepId::from(StepName::Execute(cluster.name, SET));
     let staying = || cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
     if plan.steps.contains(&initial) {
         let because = "the password can be set only in a running database";
         // A control pool cannot be seen to join before the other pools start, and those pools would wait for it.
         let queryable = staying().filter(|pool| pool.role != Role::Control);
-        queryable.for_each(|pool| waits::ensure_pool_wait(input, plan, name, pool, because));
+        queryable.for_each(|pool| waits::ensure_pool_wait(input, plan, pool, because));
     }
-    let mut after: BTreeSet<StepId> = [initial, login_id(name).split_optional().0].into();
+    let mut after: BTreeSet<StepId> = [initial, login_id(cluster.name).split_optional().0].into();
     after.retain(|id| plan.steps.contains(id));
     // Members that receive the password set it before they become ready.
-    let is_bootstrapping = declared.generates_password
+    let is_bootstrapping = cluster.declared.generates_password
         && plan.steps.contains(&create_id(&service))
-        && input.observed.topology(name).is_none();
+        && cluster.topology.is_none();
     if opening.is_empty() || after.is_empty() && !is_bootstrapping {
         return Default::default();
     }
     // A member that restarts in this plan may have cached the old password for longer.
-    after.extend(staying().flat_map(|pool| waits::join_steps(name, pool)));
-    if let Some(cache) = driver(declared.engine).login_cache(&declared.version) {
-        let (seconds, address) = (cache.short_seconds, input.stack.cluster_address(name));
+    after.extend(staying().flat_map(|pool| waits::join_steps(pool)));
+    if let Some(cache) = cluster.engine.login_cache(&cluster.declared.version) {
+        let (seconds, address) = (cache.short_seconds, &cluster.address);
         let title = format!("wait for the login cache of cluster `{}` to expire", address.name());
         let because = "the REST service accepts the old password until then";
         let wait = Step::waiting(
@@ -111,7 +108,7 @@ pub fn before_clients(
             Until::Elapsed { seconds },
             seconds + API_TIMEOUT_SECONDS,
         );
-        after = [plan.add_step(StepName::Execute(name, EXPIRED), wait)].into();
+        after = [plan.add_step(StepName::Execute(cluster.name, EXPIRED), wait)].into();
     }
     (opening, after)
 }

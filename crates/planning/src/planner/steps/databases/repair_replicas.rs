@@ -1,15 +1,14 @@
 //! The plan of `tsinfra repair`: it copies every row of some region groups to every replica, and applies nothing else.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
-use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology, host};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Step, StepName, Until};
 use tsinfra_model::wording::summarize_names;
 
-use crate::desired::DesiredCluster;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::facts::membership::{durations, members};
@@ -20,15 +19,15 @@ use crate::planner::timeouts::IDLE_TIMEOUT_SECONDS;
 
 /// Adds the repair of the `named` pods and of every member with a recorded unclean stop.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, named: &BTreeSet<String>) {
-    for (name, cluster) in &input.desired.clusters {
+    for cluster in &input.model.clusters {
         let pods = cluster.pools.iter().flat_map(|pool| &pool.addresses).map(|it| host(it));
         let mut damaged = BTreeSet::from_iter(unrepaired(input.observed, &cluster.database));
         damaged.extend(pods.filter(|pod| named.contains(*pod)).map(str::to_owned));
         if damaged.is_empty() {
             continue;
         }
-        if let Err(refusal) = repair_cluster(input, plan, (name, cluster), &damaged) {
-            plan.findings.refuse(input.stack.cluster_address(name), Rule::UncleanStop, refusal);
+        if let Err(refusal) = repair_cluster(input, plan, cluster, &damaged) {
+            plan.findings.refuse(&cluster.address, Rule::UncleanStop, refusal);
         }
     }
     if plan.steps.all().next().is_none() && plan.findings.refusals.is_empty() {
@@ -39,25 +38,21 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, named: &BTreeSet<Strin
 fn repair_cluster(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     damaged: &BTreeSet<String>,
 ) -> Result<(), RefusalDraft> {
-    let engine = driver(cluster.database.engine).info().replication.ok_or_else(|| {
+    let engine = cluster.engine.info().replication.ok_or_else(|| {
         RefusalDraft::new(
             "this database engine replicates synchronously, so there is nothing to repair",
             "specify an IoTDB DataNode",
         )
     })?;
-    let topology = reachable_topology(input, name, cluster)?;
+    let topology = reachable_topology(cluster)?;
     let holds_data =
         |address: &&str| topology.data_groups.values().any(|it| it.holders.contains(*address));
     let addresses = damaged.iter().filter_map(|pod| Some(topology.on_host(pod)?.0.as_str()));
     let addresses: Vec<&str> = addresses.filter(holds_data).collect();
-    let pool = cluster
-        .pools
-        .iter()
-        .filter(|it| it.role.stores_data())
-        .max_by_key(|it| members::pool_bytes(input, it));
+    let pool = cluster.storage_pools().max_by_key(|it| members::pool_bytes(input, it));
     let Some(pool) = pool.filter(|_| !addresses.is_empty()) else {
         let reason = "the specified members hold no replicated data regions";
         return Err(RefusalDraft::new(
@@ -66,25 +61,25 @@ fn repair_cluster(
         ));
     };
     let in_sync = |title: &str, after| {
-        let until = Until::Database { cluster: name.to_owned(), fact: DatabaseCondition::Idle };
+        let until =
+            Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
         let because = "a repair requires all replicas to be in sync";
         Step::waiting(title.to_owned(), because, after, until, IDLE_TIMEOUT_SECONDS)
     };
     let first = in_sync("wait for replication to catch up", BTreeSet::new());
-    let mut last = plan.add_idle_wait(name, "repair", first);
+    let mut last = plan.add_idle_wait(cluster.name, "repair", first);
     let timeout_seconds = durations::drain_seconds(members::pool_bytes(input, pool));
     for change in engine.repair(topology, &addresses) {
         let change_name = change.name.clone();
-        let Some(step) =
-            change_database::step(input, cluster, (name, pool), change, [last.clone()].into())
+        let Some(step) = change_database::step(input, cluster, pool, change, [last.clone()].into())
         else {
             continue;
         };
         let step = Step { until: Until::Accepted, timeout_seconds, ..step };
-        last = plan.add_statement(name, &change_name, step);
+        last = plan.add_statement(cluster.name, &change_name, step);
     }
     let check = in_sync("check that every replica is in sync", [last].into());
-    plan.add_step(StepName::Repaired(name), check);
+    plan.add_step(StepName::Repaired(cluster.name), check);
     let names: Vec<&str> = addresses.iter().map(|address| host(address)).collect();
     plan.findings.note(format!(
         "Warning: repairing {} reloads existing data files. The repair can restore a row that one replica failed to \
@@ -97,20 +92,14 @@ fn repair_cluster(
 }
 
 /// Returns a database's topology, or a refusal if a repair cannot send statements to every member.
-fn reachable_topology<'a>(
-    input: &PlanInput<'a>,
-    name: &str,
-    cluster: &DesiredCluster,
-) -> Result<&'a Topology, RefusalDraft> {
+fn reachable_topology<'a>(cluster: &ClusterModel<'a>) -> Result<&'a Topology, RefusalDraft> {
     if cluster.database.url.is_some() {
         let reason = "a repair sends statements to individual members, which is not possible with `connect.url`";
         return Err(RefusalDraft::new(reason, "remove `connect` from the stack for this command"));
     }
     let help = "recover all members first. Run `tsinfra status STACK` to see what is wrong";
-    let topology = input
-        .observed
-        .topology(name)
-        .ok_or_else(|| RefusalDraft::new("the database does not respond", help))?;
+    let topology =
+        cluster.topology.ok_or_else(|| RefusalDraft::new("the database does not respond", help))?;
     match topology.members.iter().find(|(_, member)| member.state != MemberState::Running) {
         Some((address, member)) => Err(RefusalDraft::new(
             format!(

@@ -1,13 +1,13 @@
 //! Sends changed settings to the members that keep running, with one statement for each member.
 
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
-use db_engine::drivers::driver;
 use tsinfra_model::names;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName};
 use tsinfra_model::wording::summarize_names;
 
-use crate::desired::{DesiredCluster, DesiredPool};
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::membership::members::{
     online_settings, {self},
@@ -21,16 +21,16 @@ use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-    pool: &DesiredPool,
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
 ) -> Option<StepId> {
     if input.operation.is_restart() {
         return None;
     }
-    let (engine, topology) = (driver(cluster.database.engine), input.observed.topology(name));
+    let (engine, topology) = (cluster.engine, cluster.topology);
     let (mut last, mut down) = (None, Vec::new());
     let changes = plan.changes.contains_key(&pool.stateful_set)
-        && input.observed.objects.get(&pool.stateful_set).is_some_and(|live| {
+        && pool.live.is_some_and(|live| {
             let fields =
                 input.desired.objects.get(&pool.stateful_set).map(|it| it.changed_fields(live));
             fields.into_iter().flatten().any(|it| it.starts_with(".spec.template"))
@@ -58,10 +58,13 @@ pub fn steps(
         let because = "the member has not received these values since its container started";
         let action =
             Action::Execute { member: key.clone(), database: cluster.database.clone(), statement };
-        let after: BTreeSet<StepId> = last.take().into_iter().chain([login_id(name)]).collect();
+        let after: BTreeSet<StepId> =
+            last.take().into_iter().chain([login_id(cluster.name)]).collect();
         let step = Step::immediate(action, title, because, after, JOIN_TIMEOUT_SECONDS);
         let expects = vec![Expect::Ready { object: key.clone() }];
-        last = Some(plan.add_step(StepName::SetOnline(name, &key.name), Step { expects, ..step }));
+        last = Some(
+            plan.add_step(StepName::SetOnline(cluster.name, &key.name), Step { expects, ..step }),
+        );
     }
     if !down.is_empty() {
         let text = format!(

@@ -1,6 +1,8 @@
 //! Recovers a database that is unavailable although its pods are Ready. Either members were scaled away, or the elected leader is
 //! stuck. The leader recovers only if its process restarts while all DNS names resolve.
 
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -10,7 +12,6 @@ use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 
-use crate::desired::{DesiredCluster, DesiredPool};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::members;
@@ -22,49 +23,53 @@ use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 /// Adds recovery steps for each database that appears stuck, and returns true if it added any. The caller then plans nothing
 /// else, because the effect of other changes on an unresponsive database is unknown.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> bool {
-    let clusters = input.desired.clusters.iter();
-    clusters.filter(|(name, cluster)| for_cluster(input, plan, name, cluster)).count() > 0
+    let clusters = input.model.clusters.iter();
+    clusters.filter(|cluster| for_cluster(input, plan, cluster)).count() > 0
 }
 
 /// Adds the recovery steps for one database, and returns true if it added any.
 pub fn for_cluster(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    name: &str,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
 ) -> bool {
-    let topology = input.observed.topology(name);
+    let topology = cluster.topology;
     // Every restart waits until all regions have a leader, even the restart of a different pool.
     let has_control_pool = cluster.pools.iter().any(|pool| pool.role == Role::Control);
     let is_blocked =
         topology.is_none_or(|topology| has_control_pool && !topology.leaderless.is_empty());
-    if !is_blocked || input.observed.shutdown(&input.stack.name, name).is_some() {
+    if !is_blocked || input.observed.shutdown(&input.stack.name, cluster.name).is_some() {
         return false;
     }
     // Members that were scaled away come first: a restarted process waits for their DNS names.
     let planned = plan.steps.all().len();
-    cluster.pools.iter().for_each(|pool| restore_members(input, plan, name, pool));
-    let sets = cluster.pools.iter().map(|pool| &pool.stateful_set);
+    cluster.pools.iter().for_each(|pool| restore_members(input, plan, cluster, pool));
+    let sets = cluster.sets();
     if plan.steps.all().len() == planned
         && topology.is_none()
-        && database::inventory_id(input, name).is_some()
+        && database::inventory_id(input, cluster.name).is_some()
         && input.observed.is_leader_hung(&cluster.database, sets)
         && let Some(pool) = cluster.seed_pool()
     {
-        restart_suspects(input, plan, (name, cluster, pool));
+        restart_suspects(input, plan, cluster, pool);
     }
     plan.steps.all().len() > planned
 }
 
 /// Scales a manually scaled-down StatefulSet back up, and changes nothing else. A restarted member does not respond until the DNS
 /// names of the missing members resolve, and tsinfra cannot check further restarts without a response.
-fn restore_members(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, pool: &DesiredPool) {
-    let scaled_down = members::external_scale_down(input, name, pool);
-    let set = input.observed.objects.get(&pool.stateful_set);
-    let Some(((from, to), set)) = scaled_down.zip(set) else { return };
+fn restore_members(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
+) {
+    let scaled_down = members::external_scale_down(input, pool);
+
+    let Some(((from, to), set)) = scaled_down.zip(pool.live) else { return };
     let (object, uid) = (pool.stateful_set.clone(), set.uid().to_owned());
-    let address = input.stack.cluster_address(name);
-    let (problem, because) = match input.observed.topology(name) {
+    let address = &cluster.address;
+    let (problem, because) = match cluster.topology {
         Some(_) => (
             "has regions without a leader",
             "no member can restart until every region has a leader",
@@ -84,7 +89,7 @@ fn restore_members(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, pool
     let title = format!("scale `{}` back up from {from} to {to} members", pool.stateful_set.name);
     let action = Action::Scale { object, uid, from, to };
     let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
-    let until = Until::Database { cluster: name.to_owned(), fact: DatabaseCondition::Idle };
+    let until = Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
     let step = Step::immediate(action, title, because, BTreeSet::new(), timeout);
     plan.add_step(StepName::Scale(&pool.stateful_set), Step { expects, until, ..step });
 }
@@ -93,17 +98,18 @@ fn restore_members(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, pool
 fn restart_suspects(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster, pool): (&str, &DesiredCluster, &DesiredPool),
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
 ) {
     let mut after: BTreeSet<StepId> = BTreeSet::new();
-    for (key, pod) in suspects(input, name, pool) {
-        let Some(action) = handover::restart_in_pod(input, name, (key, pod)) else { return };
+    for (key, pod) in suspects(input, pool) {
+        let Some(action) = handover::restart_in_pod(cluster.engine, key, pod) else { return };
         let (object, uid) = (key.clone(), pod.uid().to_owned());
         let mut expects = vec![Expect::Ready { object: object.clone() }];
         if after.is_empty() {
             expects.push(Expect::DatabaseUnreachable {
                 object: object.clone(),
-                cluster: name.to_owned(),
+                cluster: cluster.name.to_owned(),
             });
         }
         let since = pod.as_pod().started_at().map(str::to_owned);
@@ -116,31 +122,27 @@ fn restart_suspects(
     if after.is_empty() {
         return;
     }
-    let address = input.stack.cluster_address(name);
+    let address = &cluster.address;
     plan.findings.note(format!(
         "The database of {address} does not respond, although most of its pods are ready. The database can stop \
          responding when a leader is elected while another member's DNS name does not resolve. The leader then \
          hangs until its process restarts. The next plan makes any other changes."
     ));
-    let until = Until::Database {
-        cluster: cluster.database.cluster.clone(),
-        fact: DatabaseCondition::Idle,
-    };
+    let until = Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
     let title = format!("wait for the database of cluster `{}` to respond", address.name());
     let because = "the restart triggers a new leader election";
     let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
     let step = Step::waiting(title, because, after, until, timeout);
-    plan.add_idle_wait(name, "led", step);
+    plan.add_idle_wait(cluster.name, "led", step);
 }
 
 /// The pods that may run a stuck database leader, oldest first. The newest pod is excluded: either its unresolved DNS name caused
 /// the hang, or the pod has restarted since the hang began.
 fn suspects<'a>(
     input: &PlanInput<'a>,
-    name: &str,
-    pool: &DesiredPool,
+    pool: &PoolModel<'_>,
 ) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
-    let voters = input.stack.clusters.get(name).map_or(0, |cluster| cluster.voters);
+    let voters = pool.cluster.voters;
     let is_voter =
         |(key, _): &(&ObjectKey, &LiveObject)| names::ordinal(key).is_some_and(|it| it < voters);
     let mut pods: Vec<_> = input.observed.pods_of(&pool.stateful_set).filter(is_voter).collect();

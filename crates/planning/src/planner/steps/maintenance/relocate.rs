@@ -42,8 +42,7 @@ impl<'a> Relocation<'a> {
         resident: Resident<'a>,
     ) -> Option<Self> {
         let Resident { cluster, pool, member, .. } = resident;
-        let shrinking =
-            ShrinkingPool::with_replicas(input, cluster.name, pool.desired, pool.replicas())?;
+        let shrinking = ShrinkingPool::with_replicas(input, cluster, pool.desired, pool.replicas());
         let mut topology: Topology = cluster.topology?.clone();
         if topology.blocked_removals.is_empty() {
             // The plan waits for these operations to finish.
@@ -93,12 +92,13 @@ impl<'a> Relocation<'a> {
         let Resident { cluster, pool, member, .. } = self.resident;
         self.keep_volumes(plan);
         let marks: Vec<StepId> =
-            self.claims().filter_map(|claim| mark(plan, claim, &after)).collect();
+            self.claims().filter_map(|(claim, live)| mark(plan, claim, live, &after)).collect();
         after.extend(marks);
         let timeout = durations::drain_seconds(members::pool_bytes(input, pool));
         let ready = vec![Expect::Ready { object: pool.stateful_set.clone() }];
-        let timed = (&self.departing, timeout, is_emptied);
-        if let Some(drained) = drain(plan, &self.shrinking, &cluster.database, timed, ready, &after)
+
+        if let Some(drained) =
+            drain(plan, &self.shrinking, &self.departing, timeout, is_emptied, ready, &after)
         {
             after = [drained].into();
         }
@@ -113,7 +113,7 @@ impl<'a> Relocation<'a> {
         let joined = plan.add_step(id, Step::waiting(title, because, after, until, timeout));
         let claims =
             member.storage.iter().map(|it| (it.key.clone(), member.address.clone())).collect();
-        label_claims::step(input, plan, (cluster.name, cluster, pool), claims, joined);
+        label_claims::step(input, plan, cluster, pool, claims, joined);
         let outcome = if cluster.engine.info().rebalances_automatically {
             "The database then rebalances data onto it"
         } else {
@@ -146,14 +146,14 @@ impl<'a> Relocation<'a> {
     ) -> BTreeSet<StepId> {
         let (member, removed) =
             (self.resident.member, self.shrinking.expect_removed(&self.departing));
-        for claim in self.claims().filter(|(_, live)| !live.is_terminating()) {
-            let mut step = deletion(plan, claim, BECAUSE, last);
+        for (claim, live) in self.claims().filter(|(_, live)| !live.is_terminating()) {
+            let mut step = deletion(plan, claim, live, BECAUSE, last);
             (step.until, step.timeout_seconds) = (Until::Accepted, API_TIMEOUT_SECONDS);
             step.expects.push(removed.clone());
-            last = [plan.add_step(delete_id(claim.0), step)].into();
+            last = [plan.add_step(delete_id(claim), step)].into();
         }
         if let Some(pod) = member.pod.filter(|pod| must_delete(input, pod, false)) {
-            let mut step = delete_step((&member.key, pod), BECAUSE, last);
+            let mut step = delete_step(&member.key, pod, BECAUSE, last);
             step.title = format!("delete {} so that Kubernetes re-creates it", member.key);
             step.until = Until::UidGone { object: member.key.clone(), uid: pod.uid().to_owned() };
             step.timeout_seconds = STOP_TIMEOUT_SECONDS_MIN;
@@ -178,7 +178,8 @@ impl<'a> Relocation<'a> {
 /// Labels a PVC, so that a later run recognizes a member that the database no longer lists.
 fn mark(
     plan: &mut PlanDraft,
-    (claim, live): (&ObjectKey, &LiveObject),
+    claim: &ObjectKey,
+    live: &LiveObject,
     after: &BTreeSet<StepId>,
 ) -> Option<StepId> {
     if live.label(LABEL_FORCE_REMOVED) == Some(VACATING) {

@@ -17,7 +17,8 @@ use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 pub fn scale(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (pool, to): (&LivePool<'_>, u32),
+    pool: &LivePool<'_>,
+    to: u32,
     because: &str,
     after: BTreeSet<StepId>,
 ) -> Step {
@@ -42,7 +43,8 @@ pub fn scale(
 /// Adds the step that marks a pool as stopped with `replicas` members, or removes the mark. `None` if the mark is already correct.
 pub fn mark(
     plan: &mut PlanDraft,
-    (pool, replicas): (&LivePool<'_>, Option<u32>),
+    pool: &LivePool<'_>,
+    replicas: Option<u32>,
     after: &BTreeSet<StepId>,
 ) -> Option<StepId> {
     if pool.live.stopped_replicas() == replicas {

@@ -24,7 +24,7 @@ const BECAUSE: &str = "you requested a start";
 pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a ClusterModel<'a>) {
     let (pools, address) = (LivePool::all(input, cluster), &cluster.address);
     let is_marked = input.observed.shutdown(&input.stack.name, cluster.name).is_some();
-    if !is_marked && unblock_database::for_cluster(input, plan, cluster.name, cluster) {
+    if !is_marked && unblock_database::for_cluster(input, plan, cluster) {
         return;
     }
     let mut after = BTreeSet::new();
@@ -34,7 +34,7 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
             stage.filter_map(|it| start_pool(input, plan, it, &after)).collect();
         after.extend(started);
     }
-    let marks = pools.iter().filter_map(|pool| resize::mark(plan, (pool, None), &after));
+    let marks = pools.iter().filter_map(|pool| resize::mark(plan, pool, None, &after));
     after.extend(marks.collect::<Vec<StepId>>());
     // Control members cannot be queried without the others.
     if pools.iter().all(|pool| pool.is_control) {
@@ -85,7 +85,7 @@ fn start_pool(
     if pool.replicas == 0 {
         plan.findings.merge(shutdown::check_start(input, pool));
         let after = after.iter().cloned().chain(wait_for_old_pods(input, plan, pool)).collect();
-        let step = resize::scale(input, plan, (pool, pool.size()), BECAUSE, after);
+        let step = resize::scale(input, plan, pool, pool.size(), BECAUSE, after);
         let step = if is_awaited { Step { until: ready, timeout_seconds, ..step } } else { step };
         return Some(plan.add_step(StepName::Scale(pool.key), step));
     }

@@ -39,7 +39,7 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
             after.extend(wait_for_replicas(input, plan, cluster, &pools));
         }
     }
-    let marks = running().filter_map(|it| resize::mark(plan, (it, Some(it.replicas)), &after));
+    let marks = running().filter_map(|it| resize::mark(plan, it, Some(it.replicas), &after));
     after.extend(marks.collect::<Vec<StepId>>());
     for is_control in [false, true] {
         let pools = pools.iter().filter(|pool| pool.is_control == is_control);
@@ -92,7 +92,7 @@ fn stop_pool(
         } else {
             Until::ControllerSynced { object }
         };
-        let step = resize::scale(input, plan, (pool, 0), BECAUSE, after.clone());
+        let step = resize::scale(input, plan, pool, 0, BECAUSE, after.clone());
         let step = Step { until, timeout_seconds, risk: Risk::Stops, ..step };
         last.insert(plan.add_step(StepName::Shrink(pool.key, 0), step));
     }

@@ -1,5 +1,6 @@
 //! Prepares a cluster for moving its members off a node, and restarts the members whose volumes can follow them.
 
+use crate::planner::steps::restart::handover::RunningMember;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
@@ -30,7 +31,8 @@ pub const BECAUSE: &str = "its node is being vacated";
 pub fn recover(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (node, cluster): (VacatedNode<'_>, &ClusterModel<'_>),
+    node: VacatedNode<'_>,
+    cluster: &ClusterModel<'_>,
     residents: &[Resident<'_>],
 ) -> bool {
     let resident =
@@ -55,15 +57,15 @@ pub fn recover(
                     &it.pool.address,
                     Rule::Vacate,
                     reason,
-                    fix(input, node, (it, is_lost)),
+                    fix(input, node, it, is_lost),
                 );
             }
             (Some(it), Some(pod)) if !it.is_pinned => {
-                let (scope, pods) = ((cluster.name, it.pool.desired), [(&member.key, pod)]);
+                let pods = [(&member.key, pod)];
                 after.extend(rolling_restart::restart_broken(
                     input,
                     plan,
-                    scope,
+                    it.pool,
                     &pods,
                     BECAUSE,
                     BTreeSet::new(),
@@ -108,7 +110,8 @@ pub fn recover(
 fn fix(
     input: &PlanInput<'_>,
     node: VacatedNode<'_>,
-    (resident, is_lost): (&Resident<'_>, bool),
+    resident: &Resident<'_>,
+    is_lost: bool,
 ) -> String {
     let replace = format!("run `tsinfra replace STACK {}`", resident.member.key.name);
     match (is_lost, resident.is_pinned) {
@@ -160,18 +163,16 @@ pub fn restart(
     let is_leader =
         |it: &Resident<'_>| topology.voters.get(it.member.address).is_some_and(|it| it.is_leader);
     movable.sort_by_key(|it| is_leader(it));
-    let mut before = waits::wait_idle(input, plan, (cluster.name, "vacate"), 0, BTreeSet::new());
+    let mut before = waits::wait_idle(plan, cluster, "vacate", 0, BTreeSet::new());
     for resident in movable {
         let Resident { pool, member, .. } = *resident;
         let (Some(pod), Some(entry)) = (member.pod, member.entry) else { continue };
-        let (scope, pod, address) =
-            ((cluster.name, pool.desired), (&member.key, pod), member.address);
+        let running = RunningMember { pool, key: &member.key, pod, address: member.address, entry };
         plan.findings.merge(rollout::warn_downtime(topology, pool, 1));
-        before = handover::steps(input, plan, scope, pod, address, before);
-        let mut step =
-            rolling_restart::restart_step(scope, pod, (address.clone(), entry), BECAUSE, before);
+        before = handover::steps(input, plan, &running, before);
+        let mut step = rolling_restart::restart_step(&running, BECAUSE, before);
         step.title.push_str(" on another node");
-        if is_indispensable(input, scope, topology, address) {
+        if is_indispensable(cluster, pool, topology, member.address) {
             step.risk = Risk::Stops;
         }
         before = [plan.add_step(delete_id(&member.key), step)].into();

@@ -65,7 +65,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         let mut fields = object
             .map(|object| differences::changed_fields(object, live, previewed))
             .unwrap_or_default();
-        if plan.findings.merge_refused(adoption::refuse_unadoptable(input, (key, live), &fields)) {
+        if plan.findings.merge_refused(adoption::refuse_unadoptable(input, key, live, &fields)) {
             continue;
         }
         // The adoption itself sets the labels.
@@ -78,7 +78,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         };
         plan.changes.insert(key.clone(), change);
         let because = "the stack declares it";
-        relabel(plan, (key, live), ("adopt", because), labels);
+        relabel(plan, key, live, "adopt", because, labels);
         adopted.insert(key.clone(), live);
     }
     let mut inventory = state::current(input);
@@ -119,8 +119,10 @@ fn claim_summary(claim: &LiveObject) -> String {
 
 pub fn relabel(
     plan: &mut PlanDraft,
-    (key, live): (&ObjectKey, &LiveObject),
-    (verb, because): (&str, &str),
+    key: &ObjectKey,
+    live: &LiveObject,
+    verb: &str,
+    because: &str,
     labels: Relabeling,
 ) {
     let uid = live.uid().to_owned();
@@ -139,15 +141,14 @@ fn add_clusters(
     adopted: &BTreeMap<ObjectKey, &LiveObject>,
     inventory: &mut Inventory,
 ) {
-    for (name, cluster) in &input.desired.clusters {
-        let sets: BTreeSet<&ObjectKey> =
-            cluster.pools.iter().map(|pool| &pool.stateful_set).collect();
+    for cluster in &input.model.clusters {
+        let sets: BTreeSet<&ObjectKey> = cluster.sets().collect();
         let belongs_to_cluster = |key: &ObjectKey| {
             sets.contains(key)
                 || input.stack.names.set_of_claim(key).is_some_and(|set| sets.contains(&set))
         };
         if adopted.keys().any(belongs_to_cluster) {
-            let entry = inventory.clusters.entry(name.clone()).or_default();
+            let entry = inventory.clusters.entry(cluster.name.to_owned()).or_default();
             entry.protect |= cluster.protect;
         }
     }

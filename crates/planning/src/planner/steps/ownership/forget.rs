@@ -77,7 +77,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
             fields: Vec::new(),
         };
         plan.changes.insert(key.clone(), change);
-        relabel(plan, (key, live), ("stop managing", because), label_removals(live, is_eject));
+        relabel(plan, key, live, "stop managing", because, label_removals(live, is_eject));
         let item = InventoryItem {
             uid: live.uid().to_owned(),
             released: true,
@@ -138,11 +138,11 @@ fn label_removals(live: &LiveObject, is_eject: bool) -> Relabeling {
 
 /// Lists the work that passes to the user with each running cluster.
 fn warn_ejected(input: &PlanInput<'_>, plan: &mut PlanDraft, released: &BTreeSet<&ObjectKey>) {
-    for (name, cluster) in &input.desired.clusters {
+    for cluster in &input.model.clusters {
         if !cluster.pools.iter().any(|pool| released.contains(&pool.stateful_set)) {
             continue;
         }
-        let (address, database) = (input.stack.cluster_address(name), &cluster.database);
+        let (address, database) = (&cluster.address, &cluster.database);
         if driver(database.engine).info().cluster_id_variable.is_some() {
             plan.findings.note(format!(
                 "Warning: the pods of {address} read the cluster ID from the state, which this plan deletes. Without the ID, a \
@@ -156,7 +156,7 @@ fn warn_ejected(input: &PlanInput<'_>, plan: &mut PlanDraft, released: &BTreeSet
                  renewal. Expired certificates cause downtime."
             ));
         }
-        if let Some(why) = input.observed.topology(name).and_then(|it| it.busy_reason()) {
+        if let Some(why) = cluster.topology.and_then(|it| it.busy_reason()) {
             plan.findings.note(format!("Warning: {address} has an unfinished operation, which tsinfra will not complete: {why}."));
         }
     }

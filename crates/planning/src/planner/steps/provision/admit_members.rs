@@ -1,36 +1,34 @@
 //! Adds running members to a database that does not list them.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
-use db_engine::drivers::driver;
 use db_engine::engine::MemberState;
 use db_engine::statement::Statement;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepName, Until};
 
-use crate::desired::{DesiredCluster, members};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::database;
-use crate::planner::facts::{self};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::unlisted_members;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
 /// Adds new members to the database, and cancels the decommissioning of members that the stack still declares. Refuses to add a
 /// previously removed member that still has its old data.
-pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, cluster: &DesiredCluster) {
-    let is_unreachable = database::reported_id(input.observed, name).is_none();
-    if is_unreachable || database::has_cluster_id_mismatch(input, name) {
+pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
+    let is_unreachable = database::reported_id(input.observed, cluster.name).is_none();
+    if is_unreachable || database::has_cluster_id_mismatch(input, cluster.name) {
         return;
     }
-    let Some(engine) = input.stack.clusters.get(name).map(|it| driver(it.engine)) else { return };
+    let engine = cluster.engine;
     for pool in &cluster.pools {
-        let ready = facts::membership::members::for_pool(input, name, pool)
-            .filter(|member| member.pod.is_some_and(LiveObject::is_ready));
+        let ready =
+            pool.members.iter().filter(|member| member.pod.is_some_and(LiveObject::is_ready));
         for member in ready {
-            let address = members::address(input.stack, &pool.stateful_set.name, member.ordinal);
+            let address = member.address.clone();
             let decommissioned_id = match member.listed {
                 Some((_, listed)) => {
                     Some(listed.id).filter(|_| listed.state == MemberState::Leaving)
@@ -38,18 +36,18 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, cluster: &
                 // A restored volume brings back a removed member under a new PVC, which has no member ID.
                 None => member
                     .annotated_member_id()
-                    .or_else(|| returned_member_id(input, name, &address)),
+                    .or_else(|| cluster.topology?.decommissioned.get(&address).copied()),
             };
             if let Some(statement) = decommissioned_id.and_then(|id| engine.cancel_removal(id)) {
                 let title =
                     format!("cancel the decommissioning of {} {}", pool.title, member.key.name);
                 let because = "it is being decommissioned, but the stack still declares it";
                 let until = Until::Joined {
-                    cluster: name.to_owned(),
+                    cluster: cluster.name.to_owned(),
                     addresses: [address].into(),
                     leaderless: None,
                 };
-                admit(plan, (name, cluster), member.key, (title, because), statement, until);
+                admit(plan, cluster, &member.key, title, because, statement, until);
                 continue;
             }
             if member.listed.is_some() {
@@ -64,27 +62,20 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, name: &str, cluster: &
             let title = format!("add {} {} to the database", pool.title, member.key.name);
             let because = "its pod is ready, but it has never joined the database";
             let until = Until::Database {
-                cluster: name.to_owned(),
+                cluster: cluster.name.to_owned(),
                 fact: DatabaseCondition::MemberRunning { address },
             };
-            admit(plan, (name, cluster), member.key, (title, because), statement, until);
+            admit(plan, cluster, &member.key, title, because, statement, until);
         }
-    }
-}
-
-/// The ID of a removed member that is running again.
-fn returned_member_id(input: &PlanInput<'_>, cluster: &str, address: &str) -> Option<i64> {
-    match input.observed.topology(cluster) {
-        Some(topology) => topology.decommissioned.get(address).copied(),
-        _ => None,
     }
 }
 
 fn admit(
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-    pod: ObjectKey,
-    (title, because): (String, &str),
+    cluster: &ClusterModel<'_>,
+    pod: &ObjectKey,
+    title: String,
+    because: &str,
     statement: Statement,
     until: Until,
 ) {
@@ -92,10 +83,10 @@ fn admit(
     // Do not wait for an idle database: the statement cancels the drain that keeps it busy.
     let expects = match until {
         Until::Joined { .. } => vec![Expect::Ready { object: pod.clone() }],
-        _ => vec![Expect::Idle { object: pod.clone(), cluster: name.to_owned() }],
+        _ => vec![Expect::Idle { object: pod.clone(), cluster: cluster.name.to_owned() }],
     };
     let database = cluster.database.clone();
     let action = Action::Execute { member: pod.clone(), database, statement };
     let base = Step::immediate(action, title, because, BTreeSet::new(), JOIN_TIMEOUT_SECONDS);
-    plan.add_step(StepName::AddMember(&pod), Step { expects, until, ..base });
+    plan.add_step(StepName::AddMember(pod), Step { expects, until, ..base });
 }

@@ -1,13 +1,14 @@
 //! Bootstraps a cluster that needs an explicit initialization. The first member gets the statement once the whole seed pool has
 //! started.
 
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
 use tsinfra_model::names;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName, Until};
 
-use crate::desired::{DesiredCluster, DesiredPool};
 use crate::planner::draft::{PlanDraft, create_id, join_id, ready_id, update_id};
 use crate::planner::facts::membership::{bootstrap, durations};
 use crate::planner::input::PlanInput;
@@ -18,10 +19,10 @@ use crate::planner::timeouts::{API_TIMEOUT_SECONDS, IDLE_TIMEOUT_SECONDS};
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-    pool: &DesiredPool,
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
 ) -> Option<StepId> {
-    let statement = bootstrap::pending_statement(input, name, cluster)?;
+    let statement = bootstrap::pending_statement(input, cluster)?;
     let (set, replicas) = (&pool.stateful_set, pool.replicas());
     let started = Until::Started { object: set.clone(), replicas };
     let last = match [create_id(set), update_id(set)].into_iter().find(|it| plan.steps.contains(it))
@@ -41,7 +42,7 @@ pub fn steps(
     let because = "the members do not become ready until the cluster is bootstrapped";
     let action = Action::Execute { member, database, statement };
     let step = Step::immediate(action, title, because, [last].into(), API_TIMEOUT_SECONDS);
-    let id = plan.add_step(StepName::Bootstrap(name), step);
+    let id = plan.add_step(StepName::Bootstrap(cluster.name), step);
     if !plan.steps.contains(&ready_id(set)) {
         waits::wait_rolled_out(plan, pool, replicas, because, [id.clone()].into());
     }
@@ -50,15 +51,15 @@ pub fn steps(
 
 /// Adds a step that waits until a new cluster is fully replicated. `None` if the plan does not wait for the seed pool to join.
 pub fn wait_for_replication(
-    input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, pool): (&str, &DesiredPool),
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
 ) -> Option<StepId> {
-    let join = Some(join_id(name, &pool.name)).filter(|id| plan.steps.contains(id))?;
-    let until = Until::Database { cluster: name.to_owned(), fact: DatabaseCondition::Idle };
-    let address = input.stack.cluster_address(name);
+    let join = Some(join_id(cluster.name, &pool.name)).filter(|id| plan.steps.contains(id))?;
+    let until = Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
+    let address = &cluster.address;
     let title = format!("wait for cluster `{}` to be fully replicated", address.name());
     let because = "a new cluster starts with all its data on one member";
     let step = Step::waiting(title, because, [join].into(), until, IDLE_TIMEOUT_SECONDS);
-    Some(plan.add_idle_wait(name, "founded", step))
+    Some(plan.add_idle_wait(cluster.name, "founded", step))
 }

@@ -1,21 +1,22 @@
 //! Waits for only part of a pool, skipping the members on failed nodes, which waiting cannot recover.
 
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::member::MemberModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use db_engine::engine::host;
 use serde_json::Value;
 use tsinfra_model::names;
-use tsinfra_model::observed::Member;
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 
-use crate::desired::{DesiredCluster, DesiredPool};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::database::is_queryable;
 use crate::planner::facts::membership::durations::ready_seconds;
-use crate::planner::facts::membership::{dead_member, members, seed};
+use crate::planner::facts::membership::{dead_member, seed};
 use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
 use crate::planner::refusal::RefusalDraft;
@@ -24,11 +25,7 @@ use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
 /// True if a change re-creates a pool or only scales it out, while some members are on failed nodes and none is being replaced.
 /// To re-create a control pool, a majority of its voting members must also be on healthy nodes.
-pub fn is_partial_start(
-    input: &PlanInput<'_>,
-    (cluster, pool): (&str, &DesiredPool),
-    change: &Change,
-) -> bool {
+pub fn is_partial_start(input: &PlanInput<'_>, pool: &PoolModel<'_>, change: &Change) -> bool {
     let number = |value: &Option<Value>| value.as_ref().and_then(Value::as_u64);
     let grows = |field: &FieldChange| {
         field.path == ".spec.replicas" && number(&field.after) > number(&field.before)
@@ -39,13 +36,15 @@ pub fn is_partial_start(
         ChangeOperation::Update => change.fields.iter().all(grows),
         _ => false,
     };
-    is_starting && lost > 0 && dead_member::member_being_replaced(input, cluster).is_none()
+    is_starting
+        && lost > 0
+        && dead_member::member_being_replaced(input, &pool.cluster.name).is_none()
 }
 
 /// The addresses of a pool's members whose nodes are down, or that wait for their replacement on empty volumes.
 fn lost_members<'a>(
     input: &'a PlanInput<'_>,
-    pool: &'a DesiredPool,
+    pool: &'a PoolModel<'a>,
 ) -> impl Iterator<Item = &'a String> {
     let is_lost = |address: &&String| {
         names::ordinal_of(address).is_some_and(|it| {
@@ -56,7 +55,7 @@ fn lost_members<'a>(
     pool.addresses.iter().filter(is_lost)
 }
 
-pub fn note_skipped_members(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &DesiredPool) {
+pub fn note_skipped_members(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &PoolModel<'_>) {
     let is_on_down_node = |it: &&String| {
         names::ordinal_of(it).is_some_and(|it| nodes::is_lost_with_node(input, pool, it))
     };
@@ -76,31 +75,32 @@ pub fn note_skipped_members(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &
 pub fn wait_for_survivors(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    cluster: &str,
-    pool: &DesiredPool,
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
 ) {
     let lost: BTreeSet<&String> = lost_members(input, pool).collect();
-    refuse_if_seed_down(input, plan, (cluster, pool));
+    refuse_if_seed_down(input, plan, cluster, pool);
     let others = pool.addresses.iter().filter(|address| !lost.contains(address)).cloned();
     let because = "only members whose nodes are up can start";
     let timeout = ready_seconds(pool) + JOIN_TIMEOUT_SECONDS;
-    let step = waits::running_step(input, (cluster, pool), others.collect(), because, timeout);
-    waits::add_join(plan, (cluster, pool), step);
+    let step = waits::running_step(input, pool, others.collect(), because, timeout);
+    waits::add_join(plan, pool, step);
 }
 
 /// Refuses new members while the seed member's node is down. Members that return with their data already know their peers.
 fn refuse_if_seed_down(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (cluster, pool): (&str, &DesiredPool),
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
 ) {
-    let mut members = members::for_pool(input, cluster, pool);
+    let mut members = pool.members.iter();
     if members.all(|member| member.claim_with_member_id().is_some()) {
         return;
     }
-    let pools = input.desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
-    let mut lost = pools.flat_map(|pool| lost_members(input, pool));
-    if let Some(seed) = lost.find(|address| seed::can_rejoin_via_peer(input, cluster, address)) {
+    let mut lost = cluster.pools.iter().flat_map(|pool| lost_members(input, pool));
+    if let Some(seed) = lost.find(|address| seed::can_rejoin_via_peer(input, cluster.name, address))
+    {
         let seed = host(seed);
         let reason = format!(
             "new members join through the seed node {seed}, but its Kubernetes node is down"
@@ -108,7 +108,7 @@ fn refuse_if_seed_down(
         let help =
             format!("recover the Kubernetes node, or run `tsinfra replace STACK {seed}` first");
         let refusal = RefusalDraft::new(reason, help).with_remedy(seed, MemberFix::Replace);
-        plan.findings.refuse(input.stack.pool_address(cluster, &pool.name), Rule::Quorum, refusal);
+        plan.findings.refuse(&pool.address, Rule::Quorum, refusal);
     }
 }
 
@@ -116,23 +116,25 @@ fn refuse_if_seed_down(
 pub fn skip_lost_members(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-    pool: &DesiredPool,
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
 ) -> bool {
-    let down = members::for_pool(input, name, pool)
+    let down = pool
+        .members
+        .iter()
         .filter(|member| !member.is_serving() || member.has_topology && !member.is_running());
-    let (lost, starting): (Vec<Member<'_>>, Vec<Member<'_>>) =
+    let (lost, starting): (Vec<&MemberModel<'_>>, Vec<&MemberModel<'_>>) =
         down.partition(|it| nodes::is_lost_with_node(input, pool, it.ordinal));
     if lost.is_empty() {
         return false;
     }
-    if lost[0].has_topology && starting.iter().all(Member::is_running) {
+    if lost[0].has_topology && starting.iter().all(|member| member.is_running()) {
         return true;
     }
-    let is_queryable = pool.role != Role::Control || is_queryable(input, name, cluster);
+    let is_queryable = pool.role != Role::Control || is_queryable(input, cluster);
     if is_queryable {
         note_skipped_members(input, plan, pool);
-        wait_for_survivors(input, plan, name, pool);
+        wait_for_survivors(input, plan, cluster, pool);
     }
     // If the database cannot be queried yet, the wait for the serving members covers this pool, because they depend on it.
     true

@@ -1,14 +1,14 @@
 //! Waits until new members hold their share of the data, for engines that rebalance automatically.
 
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
 use db_engine::database_change::DatabaseCondition;
-use db_engine::drivers::driver;
 use tsinfra_model::plan::step::{Step, StepName, Until};
 use tsinfra_model::wording::count;
 
-use crate::desired::{DesiredCluster, DesiredPool};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::{durations, members};
 use crate::planner::input::PlanInput;
@@ -16,10 +16,10 @@ use crate::planner::steps::waits;
 
 /// Adds a wait for each storage pool that gains members and whose `scale_out` is not `none`.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    for (name, cluster) in &input.desired.clusters {
-        if driver(cluster.database.engine).info().rebalances_automatically {
-            for pool in cluster.pools.iter().filter(|pool| pool.role.stores_data()) {
-                add_rebalance_wait(input, plan, (name, cluster), pool);
+    for cluster in &input.model.clusters {
+        if cluster.engine.info().rebalances_automatically {
+            for pool in cluster.storage_pools() {
+                add_rebalance_wait(input, plan, cluster, pool);
             }
         }
     }
@@ -28,15 +28,15 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 fn add_rebalance_wait(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-    pool: &DesiredPool,
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
 ) {
-    let declared = input.stack.clusters.get(name).and_then(|it| it.pools.get(&pool.name));
-    let Some(choice) = declared.map(|it| it.scale_out).filter(|it| *it != ScaleOut::None) else {
+    let choice = pool.declared.scale_out;
+    if choice == ScaleOut::None {
         return;
-    };
+    }
     // A cluster that is not bootstrapped yet has nothing to rebalance.
-    let Some(topology) = input.observed.topology(name) else {
+    let Some(topology) = cluster.topology else {
         return;
     };
     let is_new = |address: &&String| !topology.members.contains_key(*address);
@@ -44,8 +44,7 @@ fn add_rebalance_wait(
     if new.is_empty() {
         return;
     }
-    let (members, held) =
-        (count(new.len(), pool.title), driver(cluster.database.engine).info().terms.shard);
+    let (members, held) = (count(new.len(), pool.title), cluster.engine.info().terms.shard);
     let title = format!(
         "wait for the database to rebalance {held}s onto {members} of `{}`",
         pool.stateful_set.name
@@ -54,13 +53,13 @@ fn add_rebalance_wait(
         "the pool's `scale_out` is `{}`, and the database rebalances automatically",
         choice.as_str()
     );
-    let after = waits::join_steps(name, pool).collect();
+    let after = waits::join_steps(pool).collect();
     let bytes = members::pool_bytes(input, pool).saturating_mul(new.len() as u64);
-    let timeout_seconds = durations::move_seconds(input, name, bytes);
+    let timeout_seconds = durations::move_seconds(input, cluster.name, bytes);
     let until = Until::Database {
-        cluster: name.to_owned(),
+        cluster: cluster.name.to_owned(),
         fact: DatabaseCondition::Balanced { addresses: new },
     };
     let step = Step::waiting(title, because, after, until, timeout_seconds);
-    plan.add_step(StepName::Share(name, &pool.name), step);
+    plan.add_step(StepName::Share(cluster.name, &pool.name), step);
 }

@@ -1,14 +1,14 @@
 //! Moves region groups off compute members. IoTDB may place groups on such a member during its startup, or after its status is
 //! manually reset to Running.
 
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
-use db_engine::drivers::driver;
 use db_engine::engine::host;
 use db_engine::placement::evacuate::evacuate_with_widest_separation;
 use db_engine::placement::fill::PlacementGoal;
 
-use crate::desired::{DesiredCluster, DesiredPool};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::shares::PlannedMoves;
 use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE};
@@ -19,11 +19,11 @@ use crate::planner::steps::rebalance::move_regions::runnable_moves;
 pub fn plan_moves(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Option<PlannedMoves> {
-    let pools: Vec<&DesiredPool> =
+    let pools: Vec<&PoolModel<'_>> =
         cluster.pools.iter().filter(|it| !it.role.stores_data()).collect();
     let layout = regions.layout();
     let mut holding = BTreeSet::new();
@@ -33,7 +33,7 @@ pub fn plan_moves(
             holding.insert(host(address));
         }
     }
-    if holding.is_empty() || !driver(cluster.database.engine).info().can_move_groups {
+    if holding.is_empty() || !cluster.engine.info().can_move_groups {
         return None;
     }
     let Ok((outcome, apart)) = evacuate_with_widest_separation(&layout, TOLERANCE) else {
@@ -52,7 +52,7 @@ pub fn plan_moves(
         goal: PlacementGoal { separation: apart, tolerance: TOLERANCE },
         outcome,
     };
-    runnable_moves(input, plan, (name, cluster), (regions, departing), (filling, &note_prefix))
+    runnable_moves(input, plan, cluster, regions, departing, filling, &note_prefix)
 }
 
 fn names(members: &BTreeSet<&str>) -> String {

@@ -1,11 +1,10 @@
 //! Applies the stack's migration speed limit before the first region move, and resets it after the last.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
-use db_engine::drivers::driver;
 use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 
-use crate::desired::DesiredCluster;
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::databases::change_database;
@@ -15,21 +14,20 @@ use crate::planner::steps::databases::change_database;
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     moves: &BTreeSet<StepId>,
 ) -> Option<StepId> {
-    let limit = input.stack.clusters.get(name).and_then(|it| it.migration_speed);
-    let limit = limit.filter(|_| !moves.is_empty());
-    let entry = input.observed.inventory.as_ref().and_then(|it| it.clusters.get(name));
-    if input.observed.topology(name).is_none()
+    let limit = cluster.declared.migration_speed.filter(|_| !moves.is_empty());
+    let entry = cluster.state;
+    if cluster.topology.is_none()
         || limit.is_none() && !entry.is_some_and(|it| it.is_migration_limited)
     {
         return None;
     }
-    let (scope, reset) = ((name, cluster), StepId::from(StepName::ResetMigration(name)));
+    let reset = StepId::from(StepName::ResetMigration(cluster.name));
     // Reset a leftover limit first, or it would slow down moves that are no longer limited.
     let first = match limit {
-        Some(_) => StepId::from(StepName::LimitMigration(name)),
+        Some(_) => StepId::from(StepName::LimitMigration(cluster.name)),
         None => reset.clone(),
     };
     let is_first = |id: &&StepId| !plan.steps.dependencies(id).any(|it| moves.contains(it));
@@ -41,12 +39,13 @@ pub fn steps(
         add_limit_step(
             input,
             plan,
-            scope,
-            (first.clone(), limit.map(|speed| speed.bytes())),
+            cluster,
+            first.clone(),
+            limit.map(|speed| speed.bytes()),
             before,
         );
         if limit.is_some() {
-            add_limit_step(input, plan, scope, (reset, None), moves.clone());
+            add_limit_step(input, plan, cluster, reset, None, moves.clone());
         }
     });
     Some(first.if_planned())
@@ -55,15 +54,15 @@ pub fn steps(
 fn add_limit_step(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-    (id, limit): (StepId, Option<u64>),
+    cluster: &ClusterModel<'_>,
+    id: StepId,
+    limit: Option<u64>,
     after: BTreeSet<StepId>,
 ) {
-    let Some(declared) = input.stack.clusters.get(name) else { return };
-    let change = driver(declared.engine).limit_migration(&declared.settings, limit);
+    let change = cluster.engine.limit_migration(&cluster.declared.settings, limit);
     let Some(change) = change else { return };
-    let Some(pool) = cluster.pools.iter().find(|pool| pool.role.stores_data()) else { return };
-    if let Some(step) = change_database::step(input, cluster, (name, pool), change, after) {
+    let Some(pool) = cluster.storage_pools().next() else { return };
+    if let Some(step) = change_database::step(input, cluster, pool, change, after) {
         // No database reports its limit. All members have applied it once the statement returns.
         plan.add_step(id, Step { until: Until::Accepted, ..step });
     }

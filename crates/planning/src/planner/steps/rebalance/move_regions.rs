@@ -1,11 +1,12 @@
 //! Rebalances region groups onto members with less than their share, if the pool's `scale_out` requests it. tsinfra chooses the
 //! targets. Moves run after all other steps, with the concurrency of `EngineInfo::max_concurrent_moves`.
 
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::ScaleOut;
 use db_engine::database_change::DatabaseCondition;
-use db_engine::drivers::driver;
 use db_engine::engine::{GroupMove, Topology, host};
 use db_engine::placement::fill::{PlacementOutcome, fill};
 use db_engine::placement::layout::{Layout, MoveRole};
@@ -16,7 +17,6 @@ use tsinfra_model::plan::region_impact::{MoveSummary, RegionMove};
 use tsinfra_model::plan::step::{Expect, Risk, Step, StepId, StepName, Until};
 use tsinfra_model::wording::bytes as size;
 
-use crate::desired::{DesiredCluster, DesiredPool};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::shares::{
     PlannedMoves, {self},
@@ -39,17 +39,17 @@ const IMBALANCE_MIN_BYTES: u64 = 64 << 20;
 pub fn plan_moves(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Option<PlannedMoves> {
     let joining = regions.joining;
-    let topology = input.observed.topology(name)?;
-    let declared = input.stack.clusters.get(name)?;
-    let filled = shares::members_of(declared, cluster, |choice| choice != ScaleOut::None);
-    let engine = driver(declared.engine);
-    let can_move =
-        engine.check_scale_out(ScaleOut::Migrate, &declared.settings, Some(topology)).is_ok();
+    let topology = cluster.topology?;
+    let filled = shares::members_of(cluster.declared, cluster, |choice| choice != ScaleOut::None);
+    let engine = cluster.engine;
+    let can_move = engine
+        .check_scale_out(ScaleOut::Migrate, &cluster.declared.settings, Some(topology))
+        .is_ok();
     if filled.is_empty() || !can_move || plan.replaces.is_some() {
         return None;
     }
@@ -82,7 +82,7 @@ pub fn plan_moves(
     // Balance is no reason to give up separation, with or without consent.
     filling.drop_groups(&colocations);
     let note_prefix = "Data cannot be rebalanced yet";
-    runnable_moves(input, plan, (name, cluster), (regions, departing), (filling, note_prefix))
+    runnable_moves(input, plan, cluster, regions, departing, filling, note_prefix)
 }
 
 /// Returns the replica moves that the database can run now, and adds waits for starting members. If no move can run, adds a note
@@ -90,11 +90,13 @@ pub fn plan_moves(
 pub fn runnable_moves(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-    (regions, departing): (&RegionContext<'_>, &BTreeSet<u32>),
-    (mut filling, note_prefix): (PlannedMoves, &str),
+    cluster: &ClusterModel<'_>,
+    regions: &RegionContext<'_>,
+    departing: &BTreeSet<u32>,
+    mut filling: PlannedMoves,
+    note_prefix: &str,
 ) -> Option<PlannedMoves> {
-    let topology = input.observed.topology(name)?;
+    let topology = cluster.topology?;
     filling
         .outcome
         .moves
@@ -104,10 +106,10 @@ pub fn runnable_moves(
     }
     // A move from an interrupted apply will finish, and the layout already includes it.
     let mut expected = topology.clone();
-    expected.busy.retain(|change| !driver(cluster.database.engine).is_group_move(change));
-    let storing = || cluster.pools.iter().filter(|pool| pool.role.stores_data());
+    expected.busy.retain(|change| !cluster.engine.is_group_move(change));
+    let storing = || cluster.storage_pools();
     let note_text = if departing.is_empty() {
-        move_blocker(plan, (name, &expected), regions, (&filling.layout, &filling.outcome))
+        move_blocker(plan, cluster.name, &expected, regions, &filling.layout, &filling.outcome)
             .map(|why| format!("{note_prefix}: {why}."))
     } else {
         Some(
@@ -122,7 +124,7 @@ pub fn runnable_moves(
     // Members from an earlier apply may still be starting.
     for pool in storing().filter(|pool| !members::is_rolled_out(input, pool)) {
         let because = "a pod can be ready before it has joined the database";
-        waits::ensure_pool_wait(input, plan, name, pool, because);
+        waits::ensure_pool_wait(input, plan, pool, because);
     }
     let cause = ColocationCause::for_moves(regions.locations);
     if let ColocationCause::Unscheduled(pods) = &cause {
@@ -135,7 +137,7 @@ pub fn runnable_moves(
     }
     let colocations = filling.closer(regions.locations);
     let (is_allowed, found) =
-        Colocation::new(name, &colocations, cause).allows(input, "Some moves are skipped");
+        Colocation::new(cluster.name, &colocations, cause).allows(input, "Some moves are skipped");
     plan.findings.merge(found);
     if !is_allowed {
         filling.drop_groups(&colocations);
@@ -152,9 +154,11 @@ pub fn is_group_stable(topology: &Topology, regions: &RegionContext<'_>, group: 
 /// Returns why replica moves are blocked: the database cannot run them now, or they would be invalid by the time they run.
 pub fn move_blocker(
     plan: &PlanDraft,
-    (name, topology): (&str, &Topology),
+    name: &str,
+    topology: &Topology,
     regions: &RegionContext<'_>,
-    (layout, outcome): (&Layout, &PlacementOutcome),
+    layout: &Layout,
+    outcome: &PlacementOutcome,
 ) -> Option<String> {
     if let Some(change) = topology.busy.first() {
         return Some(format!(
@@ -208,16 +212,17 @@ pub fn move_blocker(
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-    (regions, filling): (&RegionContext<'_>, &PlannedMoves),
+    cluster: &ClusterModel<'_>,
+    regions: &RegionContext<'_>,
+    filling: &PlannedMoves,
     moving: &MoveSummary,
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    let Some(declared) = input.stack.clusters.get(name) else { return after };
     let (layout, all) = (&filling.layout, &filling.outcome.moves);
-    let mut queues = MoveQueues::new(after, driver(declared.engine).info().max_concurrent_moves);
+    let mut queues = MoveQueues::new(after, cluster.engine.info().max_concurrent_moves);
     let round = |indexes: &Vec<usize>| indexes.iter().map(|it| moving.moves[*it].round).min();
-    let is_checked = |domain| !input.consents.contains(&consent_address(input.stack, name, domain));
+    let is_checked =
+        |domain| !input.consents.contains(&consent_address(input.stack, cluster.name, domain));
     let nodes = is_checked(FailureDomain::Host);
     let zones = is_checked(FailureDomain::Zone) && Separation::widest(layout) == Separation::Zones;
     let mut groups = filling.by_group();
@@ -237,34 +242,34 @@ pub fn steps(
             else {
                 return queues.last();
             };
-            let has_target = |pool: &&DesiredPool| pool.addresses.contains(target);
+            let has_target = |pool: &&PoolModel<'_>| pool.addresses.contains(target);
             let Some(pool) = cluster.pools.iter().find(has_target) else { return queues.last() };
             let then = now.iter().filter(|it| *it != source).chain([target]).cloned().collect();
             let group = regions.replica_map.groups[group as usize];
-            let version = versions::release(input, declared);
+            let version = versions::release(input, cluster.declared);
             let moved = GroupMove { group, database, version, from: &now, to: &then };
             let holds = if regions.replica_map.has_sizes {
                 format!(" ({})", size(replica_move.bytes))
             } else {
                 String::new()
             };
-            for mut change in driver(declared.engine).move_group(&moved, because) {
+            for mut change in cluster.engine.move_group(&moved, because) {
                 change.title = format!("{}{holds} of {database} from {from} to {to}", change.title);
                 let mut change_name = change.name.clone();
-                if plan.steps.contains(&StepName::Execute(name, &change_name).into()) {
+                if plan.steps.contains(&StepName::Execute(cluster.name, &change_name).into()) {
                     change_name = format!("{change_name}/{}", host(target));
                 }
                 let busy = [source, target];
                 let after = queues.dependencies(&busy);
-                let step = change_database::step(input, cluster, (name, pool), change, after);
+                let step = change_database::step(input, cluster, pool, change, after);
                 let Some(step) = step else { return queues.last() };
-                let timeout_seconds = move_seconds(input, name, replica_move.bytes);
+                let timeout_seconds = move_seconds(input, cluster.name, replica_move.bytes);
                 let mut step = Step { timeout_seconds, risk: Risk::Moves, ..step };
                 if queues.concurrency.is_some() {
-                    let (object, cluster) = (pool.stateful_set.clone(), name.to_owned());
+                    let (object, cluster) = (pool.stateful_set.clone(), cluster.name.to_owned());
                     step.expects = vec![Expect::OnlyMoves { object, cluster }];
                 }
-                let storing = cluster.pools.iter().filter(|pool| pool.role.stores_data());
+                let storing = cluster.storage_pools();
                 step.expects.extend(
                     storing.map(|pool| Expect::Ready { object: pool.stateful_set.clone() }),
                 );
@@ -283,7 +288,7 @@ pub fn steps(
                 }
                 // A region group takes one change at a time.
                 step.after.extend(previous);
-                let id = plan.add_statement(name, &change_name, step);
+                let id = plan.add_statement(cluster.name, &change_name, step);
                 queues.push(&busy, &id);
                 previous = Some(id);
             }
@@ -339,35 +344,29 @@ impl MoveQueues {
 }
 
 /// The dependencies of the first moves: the cluster's other steps, and a wait for an idle database.
-pub fn prepare_moves(
-    input: &PlanInput<'_>,
-    plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-) -> BTreeSet<StepId> {
-    let after = last_cluster_steps(plan, name, cluster);
-    if waits::idle_waits(plan, name).is_empty() {
-        waits::wait_idle(input, plan, (name, "moves"), 0, after)
+pub fn prepare_moves(plan: &mut PlanDraft, cluster: &ClusterModel<'_>) -> BTreeSet<StepId> {
+    let after = last_cluster_steps(plan, cluster);
+    if waits::idle_waits(plan, cluster.name).is_empty() {
+        waits::wait_idle(plan, cluster, "moves", 0, after)
     } else {
         after
     }
 }
 
 /// The last steps that affect a cluster's members, volumes or databases. Replica moves start only after these steps.
-pub fn last_cluster_steps(
-    plan: &PlanDraft,
-    name: &str,
-    cluster: &DesiredCluster,
-) -> BTreeSet<StepId> {
+pub fn last_cluster_steps(plan: &PlanDraft, cluster: &ClusterModel<'_>) -> BTreeSet<StepId> {
     let belongs_to_cluster = |key: &ObjectKey| {
         cluster.pools.iter().any(|pool| pool.names.set_of(key).as_ref() == Some(&pool.stateful_set))
     };
     let waits = |until: &Until| match until {
         Until::RolledOut { object, .. } => belongs_to_cluster(object),
-        Until::Joined { cluster, .. } | Until::Database { cluster, .. } => cluster == name,
+        Until::Joined { cluster: name, .. } | Until::Database { cluster: name, .. } => {
+            name == cluster.name
+        }
         _ => false,
     };
     let sets = cluster.pools.iter().map(|pool| pool.stateful_set.name.as_str());
-    let mut before = plan.steps.about(sets.chain([name]));
+    let mut before = plan.steps.about(sets.chain([cluster.name]));
     before.retain(|(_, step)| {
         step.action.object().is_some_and(belongs_to_cluster) || waits(&step.until)
     });

@@ -1,11 +1,10 @@
 //! Adds region groups for new series, for pools with `scale_out = "split"` whose engine cannot split existing groups.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
-use db_engine::drivers::driver;
 
-use crate::desired::DesiredCluster;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::facts::databases::regions::future_groups::{
@@ -23,15 +22,14 @@ use crate::planner::steps::rebalance::move_regions::last_cluster_steps;
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Vec<FutureGroups> {
-    let Some(declared) = input.stack.clusters.get(name) else { return Vec::new() };
-    let Some(topology) = input.observed.topology(name) else {
+    let Some(topology) = cluster.topology else {
         return Vec::new();
     };
-    let filled = members_of(declared, cluster, |choice| choice == ScaleOut::Split);
+    let filled = members_of(cluster.declared, cluster, |choice| choice == ScaleOut::Split);
     let pools = cluster.pools.iter();
     let pool = pools.into_iter().find(|it| it.addresses.iter().any(|it| filled.contains(it)));
     let Some(pool) = pool else { return Vec::new() };
@@ -50,22 +48,22 @@ pub fn steps(
         return configured;
     }
     // An upgrade in the same plan restarts the members before the statement is sent, so both versions must accept it.
-    let versions = [&topology.version, versions::release(input, declared)];
-    let engine = driver(declared.engine);
+    let versions = [&topology.version, versions::release(input, cluster.declared)];
+    let engine = cluster.engine;
     if let Some(version) = versions.into_iter().find(|it| !engine.can_raise_group_count(it)) {
         plan.findings.note_for(
             [&pool.stateful_set],
             format!(
                 "{} {version} cannot add region groups to a database, so `scale_out = \"split\"` in {} only moves \
                  regions, like `migrate`.",
-                declared.engine.title(),
-                input.stack.pool_address(name, &pool.name),
+                cluster.declared.engine.title(),
+                input.stack.pool_address(cluster.name, &pool.name),
             ),
         );
         return configured;
     }
     let wanted = scaled_with_members(context, topology);
-    let mut after = last_cluster_steps(plan, name, cluster);
+    let mut after = last_cluster_steps(plan, cluster);
     for (target, configured) in wanted
         .iter()
         .zip(&configured)
@@ -74,10 +72,10 @@ pub fn steps(
         let database = &context.replica_map.databases[target.database as usize];
         let change = engine.raise_group_count(database, (configured.desired, target.desired));
         let change_name = change.as_ref().map(|change| change.name.clone());
-        let step = change
-            .and_then(|it| change_database::step(input, cluster, (name, pool), it, after.clone()));
+        let step =
+            change.and_then(|it| change_database::step(input, cluster, pool, it, after.clone()));
         if let Some((change_name, step)) = change_name.zip(step) {
-            after = [plan.add_statement(name, &change_name, step)].into();
+            after = [plan.add_statement(cluster.name, &change_name, step)].into();
         }
     }
     wanted

@@ -1,5 +1,6 @@
 //! Plans region moves and reports their impact during scale-out and scale-in.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
@@ -10,7 +11,6 @@ use tsinfra_model::plan::region_impact::{MoveSummary, RegionImpact};
 use tsinfra_model::plan::step::StepId;
 use tsinfra_model::stack::Repair;
 
-use crate::desired::DesiredCluster;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::shares::{
@@ -37,22 +37,22 @@ pub struct EvacuationForecast {
 /// Calls `action` with a cluster's replica placement and its departing members, if the database reported any groups.
 fn with_regions<T>(
     input: &PlanInput<'_>,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     action: impl FnOnce(&RegionContext<'_>, &BTreeSet<u32>) -> Option<T>,
 ) -> Option<T> {
-    let replica_map = match input.observed.replica_maps.get(name)? {
+    let replica_map = match input.observed.replica_maps.get(cluster.name)? {
         ReplicaMapView::Available(replica_map) if !replica_map.groups.is_empty() => replica_map,
         _ => return None,
     };
     let (replica_map, joining, departing) =
-        regions::expected_layout(input, (name, cluster), replica_map);
+        regions::expected_layout(input, (cluster.name, cluster), replica_map);
     let context = RegionContext {
         input,
-        cluster: name,
+        cluster: cluster.name,
         engine: cluster.database.engine,
         replica_map: &replica_map,
         joining: &joining,
-        locations: &Locations::new(input, name, cluster, &replica_map),
+        locations: &Locations::new(input, cluster.name, cluster, &replica_map),
         future_groups: &[],
         chooses_targets: false,
     };
@@ -63,21 +63,21 @@ fn with_regions<T>(
 pub fn forecast_evacuation(
     input: &PlanInput<'_>,
     plan: &PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
 ) -> Option<EvacuationForecast> {
-    with_regions(input, (name, cluster), |context, departing| {
+    with_regions(input, cluster, |context, departing| {
         let shrinks = cluster.pools.iter().any(|pool| members::shrinks(input, pool));
         if departing.is_empty()
-            || !regions::may_move(input, name, cluster)
-            || !shrinks && retired_pools::awaits_members(input, name, cluster)
+            || !regions::may_move(input, cluster)
+            || !shrinks && retired_pools::awaits_members(input, cluster)
         {
             return None;
         }
-        let chooses_targets = regions::can_choose_targets(input, name);
+        let chooses_targets = regions::can_choose_targets(input, cluster.name);
         let context = RegionContext { chooses_targets, ..*context };
         let result = regions::impact(&context, departing);
         let can_empty = matches!(&result, Ok((RegionImpact { moving: Some(_), .. }, Some(moves)))
-            if chooses_targets && empty_members::check(plan, (&context, moves), true, true).is_ok());
+            if chooses_targets && empty_members::check(plan, &context, moves, true, true).is_ok());
         Some(EvacuationForecast { result, can_empty })
     })
 }
@@ -87,18 +87,19 @@ pub fn forecast_evacuation(
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     evacuation: Option<EvacuationForecast>,
 ) -> Option<BTreeSet<StepId>> {
-    let may_move = || regions::may_move(input, name, cluster);
-    if let Some(ReplicaMapView::Unavailable { why }) = input.observed.replica_maps.get(name) {
+    let may_move = || regions::may_move(input, cluster);
+    if let Some(ReplicaMapView::Unavailable { why }) = input.observed.replica_maps.get(cluster.name)
+    {
         if may_move() {
-            plan.findings.merge(removals::warn_unknown_placement(input, name, why));
+            plan.findings.merge(removals::warn_unknown_placement(input, cluster.name, why));
         }
-        check_removals::check_without_placement(input, plan, (name, cluster));
+        check_removals::check_without_placement(input, plan, cluster);
     }
     let impacts = plan.impacts.len();
-    let drained = with_regions(input, (name, cluster), |context, departing| {
+    let drained = with_regions(input, cluster, |context, departing| {
         if may_move() && !departing.is_empty() {
             return drain(plan, cluster, context, departing, evacuation?);
         }
@@ -118,7 +119,7 @@ pub fn steps(
 }
 
 /// Separates the replicas that share a node or a zone, if the stack requires that. Returns whether any replica moves.
-fn separate(plan: &mut PlanDraft, cluster: &DesiredCluster, context: &RegionContext<'_>) -> bool {
+fn separate(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, context: &RegionContext<'_>) -> bool {
     let Some(moves) = separate_replicas::plan_moves(plan, cluster, context) else { return false };
     let mut moving = summarize(context, &moves);
     for (index, one) in moving.moves.iter_mut().enumerate() {
@@ -145,23 +146,22 @@ fn summarize(context: &RegionContext<'_>, planned: &PlannedMoves) -> MoveSummary
 /// Adds the steps for moves that follow all other changes to the cluster, and returns their impact.
 fn add_moves(
     plan: &mut PlanDraft,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
     context: &RegionContext<'_>,
     planned: &PlannedMoves,
     moving: MoveSummary,
 ) -> RegionImpact {
-    let (input, named_cluster) = (context.input, (context.cluster, cluster));
-    let after = move_regions::prepare_moves(input, plan, named_cluster);
-    move_regions::steps(input, plan, named_cluster, (context, planned), &moving, after);
+    let input = context.input;
+    let after = move_regions::prepare_moves(plan, cluster);
+    move_regions::steps(input, plan, cluster, context, planned, &moving, after);
     RegionImpact { moving: Some(moving), ..regions::base_impact(context, &BTreeSet::new()) }
 }
 
 /// Rebalances a cluster by splitting or moving region groups. Used only if the plan removes no member.
-fn fill(plan: &mut PlanDraft, cluster: &DesiredCluster, context: &RegionContext<'_>) {
-    let (input, named_cluster, departing) =
-        (context.input, (context.cluster, cluster), &BTreeSet::new());
-    let is_split = split_regions::steps(input, plan, named_cluster, context, departing);
-    let group_counts = raise_group_counts::steps(input, plan, named_cluster, context, departing);
+fn fill(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, context: &RegionContext<'_>) {
+    let (input, departing) = (context.input, &BTreeSet::new());
+    let is_split = split_regions::steps(input, plan, cluster, context, departing);
+    let group_counts = raise_group_counts::steps(input, plan, cluster, context, departing);
     let context = RegionContext { future_groups: &group_counts, ..*context };
     let filling = if is_split { None } else { due_moves(plan, cluster, &context, departing) };
     if let Some(filling) = filling {
@@ -176,20 +176,17 @@ fn fill(plan: &mut PlanDraft, cluster: &DesiredCluster, context: &RegionContext<
 
 fn due_moves(
     plan: &mut PlanDraft,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Option<PlannedMoves> {
-    let named_cluster = (context.cluster, cluster);
-    clear_compute_pools::plan_moves(context.input, plan, named_cluster, context, departing).or_else(
-        || move_regions::plan_moves(context.input, plan, named_cluster, context, departing),
-    )
+    clear_compute_pools::plan_moves(context.input, plan, cluster, context, departing)
+        .or_else(|| move_regions::plan_moves(context.input, plan, cluster, context, departing))
 }
 
 /// True if only the next plan can move data to new members, because pods are unscheduled. A forecast now would mislead.
-fn is_filled_later(cluster: &DesiredCluster, context: &RegionContext<'_>) -> bool {
-    let Some(declared) = context.input.stack.clusters.get(context.cluster) else { return false };
-    let filled = shares::members_of(declared, cluster, |choice| choice != ScaleOut::None);
+fn is_filled_later(cluster: &ClusterModel<'_>, context: &RegionContext<'_>) -> bool {
+    let filled = shares::members_of(cluster.declared, cluster, |choice| choice != ScaleOut::None);
     !context.locations.unscheduled.is_empty()
         && context.joining.iter().any(|(it, _)| filled.contains(it))
 }
@@ -197,13 +194,13 @@ fn is_filled_later(cluster: &DesiredCluster, context: &RegionContext<'_>) -> boo
 /// Drains the members that are being removed. Returns the last moves.
 fn drain(
     plan: &mut PlanDraft,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
     evacuation: EvacuationForecast,
 ) -> Option<BTreeSet<StepId>> {
-    let (input, named_cluster) = (context.input, (context.cluster, cluster));
-    let group_counts = raise_group_counts::steps(input, plan, named_cluster, context, departing);
+    let input = context.input;
+    let group_counts = raise_group_counts::steps(input, plan, cluster, context, departing);
     // No other move runs during a drain. This call only adds the notes about skipped moves.
     let with_counts = RegionContext { future_groups: &group_counts, ..*context };
     due_moves(plan, cluster, &with_counts, departing);
@@ -221,15 +218,14 @@ fn drain(
     let drained =
         match filling.as_ref().zip(impact.moving.as_ref()).filter(|_| context.chooses_targets) {
             Some((filling, moving)) => {
-                empty_members::steps(input, plan, named_cluster, (&context, filling), moving)
+                empty_members::steps(input, plan, cluster, &context, filling, moving)
             }
             None => Err("the database does not support choosing target members".to_owned()),
         };
     if let Err(why) = &drained {
         check_removals::check_with_placement(plan, cluster, &context, why);
     }
-    let waits = drained.is_err()
-        && !retired_pools::awaited_pods(input, context.cluster, cluster).is_empty();
+    let waits = drained.is_err() && !retired_pools::awaited_pods(input, cluster).is_empty();
     plan.impacts.push(if waits {
         regions::base_impact(&context, &BTreeSet::new())
     } else {

@@ -1,9 +1,9 @@
 //! Moves replicas apart in a cluster with `spread`. IoTDB and TDengine place new replicas without regard to nodes or zones.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
-use db_engine::drivers::driver;
 use db_engine::placement::fill::PlacementGoal;
 use db_engine::placement::separate::separate;
 use db_engine::placement::separation::Separation;
@@ -11,7 +11,6 @@ use db_engine::placement::separation_loss::FailureDomain;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::wording::{count, summarize_names};
 
-use crate::desired::DesiredCluster;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::separation::{
@@ -26,7 +25,7 @@ use crate::planner::steps::rebalance::move_regions::{last_cluster_steps, runnabl
 /// Plans the moves that separate co-located replicas. If the moves cannot run now, adds a note with the reason.
 pub fn plan_moves(
     plan: &mut PlanDraft,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
 ) -> Option<PlannedMoves> {
     let (input, name) = (regions.input, regions.cluster);
@@ -44,29 +43,25 @@ pub fn plan_moves(
     let shared = if widest == Separation::Zones { domain } else { FailureDomain::Host };
     if repair.without_room > 0 {
         let fix = "No suitable member has enough free space. Increase `size` or add members.";
-        warn(input, plan, cluster, (repair.without_room, shared), fix);
+        warn(plan, cluster, repair.without_room, shared, fix);
     }
     if repair.groups == 0 {
         return None;
     }
     if let Some(why) = blocker(input, plan, cluster) {
-        warn(input, plan, cluster, (repair.groups, shared), &why);
+        warn(plan, cluster, repair.groups, shared, &why);
         return None;
     }
     let goal = PlacementGoal { separation: widest, tolerance: TOLERANCE };
     let moves = PlannedMoves { layout, goal, outcome: repair.outcome };
     let note_prefix = "Replicas that share a node or a zone cannot be separated yet";
-    runnable_moves(input, plan, (name, cluster), (regions, &BTreeSet::new()), (moves, note_prefix))
+    runnable_moves(input, plan, cluster, regions, &BTreeSet::new(), moves, note_prefix)
 }
 
 /// Explains in sentences why this plan must not separate replicas.
-fn blocker(input: &PlanInput<'_>, plan: &PlanDraft, cluster: &DesiredCluster) -> Option<String> {
-    let name = &cluster.database.cluster;
-    let (settings, topology) =
-        (&input.stack.clusters.get(name)?.settings, input.observed.topology(name));
-    if let Err(why) =
-        driver(cluster.database.engine).check_scale_out(ScaleOut::Migrate, settings, topology)
-    {
+fn blocker(input: &PlanInput<'_>, plan: &PlanDraft, cluster: &ClusterModel<'_>) -> Option<String> {
+    let (settings, topology) = (&cluster.declared.settings, cluster.topology);
+    if let Err(why) = cluster.engine.check_scale_out(ScaleOut::Migrate, settings, topology) {
         return Some(format!("tsinfra cannot move the replicas: {}.", why.reason));
     }
     let damaged = unrepaired(input.observed, &cluster.database);
@@ -77,14 +72,14 @@ fn blocker(input: &PlanInput<'_>, plan: &PlanDraft, cluster: &DesiredCluster) ->
         ));
     }
     // A restarted pod may run on a different node, which would make the moves useless or harmful.
-    (!last_cluster_steps(plan, name, cluster).is_empty()).then(|| {
+    (!last_cluster_steps(plan, cluster).is_empty()).then(|| {
         "The replicas move apart in a later plan, after the cluster's other changes.".to_owned()
     })
 }
 
 /// Warns about replicas that `spread` would separate, in a cluster without that key. Also warns if the placement is unreadable in
 /// a cluster with the key.
-pub fn report(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &DesiredCluster) {
+pub fn report(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     let name = &cluster.database.cluster;
     let required = required_domain(input.stack, name);
     let is_planned = required.is_some()
@@ -105,25 +100,25 @@ pub fn report(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &DesiredClus
         None => format!("To keep replicas apart, set `spread = \"{value}\"`."),
     };
     if groups > 0 {
-        warn(input, plan, cluster, (groups, domain), &fix);
+        warn(plan, cluster, groups, domain, &fix);
     }
 }
 
 fn warn(
-    input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    cluster: &DesiredCluster,
-    (groups, domain): (usize, FailureDomain),
+    cluster: &ClusterModel<'_>,
+    groups: usize,
+    domain: FailureDomain,
     fix: &str,
 ) {
     let note = format!(
         "Warning: risk of downtime or data loss. {} of {} {} several replicas {}. {fix}",
-        count(groups, driver(cluster.database.engine).info().terms.group),
-        input.stack.cluster_address(&cluster.database.cluster),
+        count(groups, cluster.engine.info().terms.group),
+        &cluster.address,
         if groups == 1 { "has" } else { "have" },
         place(domain),
     );
-    let storing = cluster.pools.iter().filter(|pool| pool.role.stores_data());
+    let storing = cluster.storage_pools();
     plan.findings.note_for(storing.map(|pool| &pool.stateful_set), note);
 }
 

@@ -1,15 +1,14 @@
 //! Splits region groups for pools with `scale_out = "split"` when moving whole groups cannot balance the data. The next plan
 //! moves the halves, because their IDs exist only after the split.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
-use db_engine::drivers::driver;
 use db_engine::placement::separation_loss::SeparationLoss;
 use tsinfra_model::plan::step::{Risk, Step};
 use tsinfra_model::wording::bytes as size;
 
-use crate::desired::DesiredCluster;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::facts::databases::regions::shares::{
@@ -25,18 +24,18 @@ use crate::planner::steps::rebalance::move_regions::last_cluster_steps;
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> bool {
-    let Some(declared) = input.stack.clusters.get(name) else { return false };
-    let Some(topology) = input.observed.topology(name) else {
+    let Some(topology) = cluster.topology else {
         return false;
     };
-    let engine = driver(declared.engine);
-    let filled = members_of(declared, cluster, |choice| choice == ScaleOut::Split);
-    let is_refused =
-        engine.check_scale_out(ScaleOut::Split, &declared.settings, Some(topology)).is_err();
+    let engine = cluster.engine;
+    let filled = members_of(cluster.declared, cluster, |choice| choice == ScaleOut::Split);
+    let is_refused = engine
+        .check_scale_out(ScaleOut::Split, &cluster.declared.settings, Some(topology))
+        .is_err();
     if filled.is_empty() || is_refused || plan.replaces.is_some() || !departing.is_empty() {
         return false;
     }
@@ -50,8 +49,8 @@ pub fn steps(
     let mut closer = SeparationLoss::from_new_placement(&placed, &groups);
     let all = groups.iter().copied().collect();
     context.locations.unknown.iter().for_each(|domain| closer.add_unknown(&placed, *domain, &all));
-    let (is_allowed, found) =
-        Colocation::new(name, &closer, ColocationCause::Split).allows(input, "Splits are skipped");
+    let (is_allowed, found) = Colocation::new(cluster.name, &closer, ColocationCause::Split)
+        .allows(input, "Splits are skipped");
     plan.findings.merge(found);
     if !is_allowed {
         return false;
@@ -62,7 +61,7 @@ pub fn steps(
         return false;
     };
     let layout = &context.replica_map.layout;
-    let mut after = last_cluster_steps(plan, name, cluster);
+    let mut after = last_cluster_steps(plan, cluster);
     for group in groups {
         let group_noun = engine.info().terms.group;
         let because = format!("the data cannot be balanced by moving whole {group_noun}s");
@@ -80,11 +79,11 @@ pub fn steps(
         };
         change.title = format!("{}{size_suffix} of {database} in two", change.title);
         let change_name = change.name.clone();
-        let Some(step) = change_database::step(input, cluster, (name, pool), change, after) else {
+        let Some(step) = change_database::step(input, cluster, pool, change, after) else {
             return false;
         };
         let step = Step { timeout_seconds: drain_seconds(bytes), risk: Risk::Moves, ..step };
-        after = [plan.add_statement(name, &change_name, step)].into();
+        after = [plan.add_statement(cluster.name, &change_name, step)].into();
     }
     plan.findings.note(
         "`SPLIT VGROUP` requires the enterprise edition, which tsinfra has not been tested against. Support for \

@@ -58,7 +58,8 @@ pub fn mark_claims(
 pub fn force_removal(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (lost, work): (&DeadMember<'_>, &ReplacementWork<'_>),
+    lost: &DeadMember<'_>,
+    work: &ReplacementWork<'_>,
     mut before: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
     let Some((removal, id, regions)) = work.removal.as_ref() else { return before };
@@ -97,8 +98,7 @@ pub fn force_removal(
             pod.name, input.stack.namespace, claim.name
         ));
     }
-    let size = input.stack.clusters.get(&cluster_name).and_then(|it| it.pools.get(&lost.pool.name));
-    let timeout = durations::drain_seconds(size.map_or(0, |pool| pool.data.size.bytes()));
+    let timeout = durations::drain_seconds(lost.pool.declared.data.size.bytes());
     let title = format!("wait until the database no longer lists {} {}", lost.pool.title, pod.name);
     let until = Until::MemberRemoved { cluster: cluster_name, address, id: *id };
     let because = "it counts as a member until the removal completes";

@@ -32,7 +32,9 @@ pub fn must_delete(input: &PlanInput<'_>, pod: &LiveObject, is_seed: bool) -> bo
 pub fn delete_claims_and_pod(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (lost, work, pod): (&DeadMember<'_>, &ReplacementWork<'_>, Option<&LiveObject>),
+    lost: &DeadMember<'_>,
+    work: &ReplacementWork<'_>,
+    pod: Option<&LiveObject>,
     mut last: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
     let member_removed = || Expect::MemberRemoved {
@@ -49,14 +51,14 @@ pub fn delete_claims_and_pod(
             "a failed member's volume may hold the only copy of some rows",
         );
         if !live.is_terminating() {
-            let mut step = deletion(plan, (claim, live), BECAUSE, last);
+            let mut step = deletion(plan, claim, live, BECAUSE, last);
             (step.until, step.timeout_seconds) = (Until::Accepted, API_TIMEOUT_SECONDS);
             step.expects.extend(expect_not_ready(lost, work).into_iter().chain([member_removed()]));
             last = [plan.add_step(delete_id(claim), step)].into();
         }
     }
     if let Some(pod) = pod {
-        last = [delete_pod(input, plan, (lost, pod), &last, member_removed())].into();
+        last = [delete_pod(input, plan, lost, pod, &last, member_removed())].into();
     }
     for (claim, live) in &work.claims {
         let (object, uid) = (claim.clone(), live.uid().to_owned());
@@ -90,19 +92,20 @@ pub fn expect_not_ready(lost: &DeadMember<'_>, work: &ReplacementWork<'_>) -> Op
 fn delete_pod(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (lost, live): (&DeadMember<'_>, &LiveObject),
+    lost: &DeadMember<'_>,
+    live: &LiveObject,
     after: &BTreeSet<StepId>,
     member_removed: Expect,
 ) -> StepId {
     let (pod, uid) = (lost.pod.clone(), live.uid().to_owned());
     let until = Until::UidGone { object: pod.clone(), uid: uid.clone() };
     if node_state(input, live) == PodNodeState::Down {
-        return force_delete_pod(plan, (&pod, live), BECAUSE, member_removed, after.clone(), until);
+        return force_delete_pod(plan, &pod, live, BECAUSE, member_removed, after.clone(), until);
     }
     let not_ready = Expect::NotReady { object: pod.clone(), uid };
     let expects = (!live.is_ready()).then_some(not_ready).into_iter().chain([member_removed]);
     let title = format!("delete {pod} so that Kubernetes re-creates it");
-    let step = Step { title, until, ..delete_step((&pod, live), BECAUSE, after.clone()) };
+    let step = Step { title, until, ..delete_step(&pod, live, BECAUSE, after.clone()) };
     let step =
         Step { expects: expects.collect(), timeout_seconds: STOP_TIMEOUT_SECONDS_MIN, ..step };
     plan.add_step(delete_id(&pod), step)

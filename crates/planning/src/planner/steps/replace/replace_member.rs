@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
-use db_engine::drivers::driver;
 use db_engine::engine::host;
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
@@ -16,10 +15,10 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, StepName, Until};
 use tsinfra_model::{names, wording};
 
-use crate::desired::{DesiredPool, seed};
+use crate::desired::seed;
 use crate::planner::draft::{PlanDraft, after_reconcile, delete_id, join_id, ready_id, update_id};
 use crate::planner::facts::membership::dead_member::{
-    DeadMember, ReplacementStatus, ReplacementWork, {self},
+    DeadMember, ReplacementStatus, ReplacementWork,
 };
 use crate::planner::facts::membership::durations;
 use crate::planner::facts::objects::ownership;
@@ -37,7 +36,7 @@ use crate::planner::timeouts::{API_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
 
 /// Refuses to replace a member if the seed node is down, because the new member must join through the seed node.
 fn require_running_seed(input: &PlanInput<'_>, plan: &mut PlanDraft, failed: &DeadMember<'_>) {
-    let Some(topology) = input.observed.topology(failed.name) else {
+    let Some(topology) = failed.cluster.topology else {
         return;
     };
     let is_seed_down = |address: &&String| {
@@ -47,7 +46,7 @@ fn require_running_seed(input: &PlanInput<'_>, plan: &mut PlanDraft, failed: &De
     let seed = topology.members.keys().find(is_seed_down).filter(|seed| **seed != failed.address);
     if let Some(seed) = seed.map(|address| host(address)) {
         plan.findings.block(
-            input.stack.pool_address(failed.name, &failed.pool.name),
+            &failed.pool.address,
             Rule::Replace,
             format!(
                 "{}: its replacement must join through the seed node {seed}, which is not running",
@@ -112,17 +111,16 @@ impl<'a> MemberReplacement<'a> {
         let Self { failed, work, .. } = self;
         let mut before = prerequisite_steps(input, plan, failed, &self.new_volumes);
         before.extend(mark_claims(plan, work, "true", &BTreeSet::new()));
-        let mut after = force_removal(input, plan, (failed, work), before);
+        let mut after = force_removal(input, plan, failed, work, before);
         if self.seeds_from_peer {
-            let reseeded =
-                seed_from_peer(input, plan, (failed.name, failed.pool, &failed.address), after);
+            let reseeded = seed_from_peer(input, plan, failed, after);
             after = reseeded.unwrap_or_else(|refusal| {
-                let address = input.stack.pool_address(failed.name, &failed.pool.name);
+                let address = &failed.pool.address;
                 plan.findings.refuse(address, Rule::Replace, refusal.with_prefix(&failed.pod.name));
                 BTreeSet::new()
             });
         }
-        delete_claims_and_pod(input, plan, (failed, work, self.pod_to_delete), after)
+        delete_claims_and_pod(input, plan, failed, work, self.pod_to_delete, after)
     }
 
     /// Adds the steps that wait for a failed member's empty replacement to join the database.
@@ -134,7 +132,7 @@ impl<'a> MemberReplacement<'a> {
     ) {
         let (failed, pool) = (&self.failed, self.failed.pool);
         let because = "an empty member joins in place of the failed member";
-        let mut join = waits::joined_step(input, plan, (failed.name, pool), because);
+        let mut join = waits::joined_step(input, plan, pool, because);
         join.after.extend(after.iter().cloned());
         if self.seeds_from_peer {
             // The other members keep the template with the original seed address, so the rollout cannot complete.
@@ -143,18 +141,16 @@ impl<'a> MemberReplacement<'a> {
             let because = "an empty member replaces the failed member";
             waits::wait_rolled_out(plan, pool, pool.replicas(), because, after);
         }
-        waits::add_join(plan, (failed.name, pool), join);
-        let engine = input.stack.clusters.get(failed.name).map(|it| driver(it.engine));
-        let outcome = if engine.is_some_and(|engine| engine.info().rebalances_automatically) {
+        waits::add_join(plan, pool, join);
+        let engine = failed.cluster.engine.info();
+        let outcome = if engine.rebalances_automatically {
             "The other members rebuild the lost replicas, and the database then rebalances data onto the empty member"
         } else {
             "The other members rebuild and keep the lost replicas, so the empty member receives only new data"
         };
         plan.findings
             .note(format!("{} will rejoin as an empty member. {outcome}.", failed.pod.name));
-        if failed.pool.role != Role::Control
-            && engine.is_some_and(|it| it.info().replication.is_some())
-        {
+        if failed.pool.role != Role::Control && engine.replication.is_some() {
             plan.findings.note(format!(
             "Warning: possible data loss. Rows that {} acknowledged but had not yet replicated are lost, and tsinfra \
              cannot count them. The member's volume is kept. If the member can recover, wait for it instead of \
@@ -198,7 +194,7 @@ fn prerequisite_steps(
     wanted: &BTreeSet<ObjectKey>,
 ) -> BTreeSet<StepId> {
     let set = &failed.pool.stateful_set;
-    let live_replicas = dead_member::live_replicas(input, set).unwrap_or(0);
+    let live_replicas = failed.pool.live_replicas();
     let tier_objects = failed.pool.tiers.iter().filter_map(|tier| input.desired.tiers.get(tier));
     let needs = tier_objects
         .flatten()
@@ -217,7 +213,7 @@ fn prerequisite_steps(
         let capacity = node_capacity::capacity_without(input, failed.pool, wanted);
         if let Some(volume) = wanted.first().filter(|_| capacity < new.len()) {
             plan.findings.block(
-                input.stack.pool_address(failed.name, &failed.pool.name),
+                &failed.pool.address,
                 Rule::Replace,
                 format!(
                     "{}: it is waiting for {volume} and would bind that volume before a new member could",
@@ -246,7 +242,7 @@ fn capacity_fix(input: &PlanInput<'_>, failed: &DeadMember<'_>) -> String {
     if !failed.claims(input).is_empty() {
         return "add the new member's volumes on a different node".to_owned();
     }
-    let pool = input.stack.pool_address(failed.name, &failed.pool.name);
+    let pool = &failed.pool.address;
     format!(
         "revert `nodes` and this tier's volumes. Add a one-member pool with its own tier, and apply with --exclude \
          {pool}. Then add a volume for the failed member and replace the member"
@@ -260,23 +256,18 @@ fn capacity_fix(input: &PlanInput<'_>, failed: &DeadMember<'_>) -> String {
 fn seed_from_peer(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (cluster, pool, seed): (&str, &DesiredPool, &str),
+    failed: &DeadMember<'_>,
     after: BTreeSet<StepId>,
 ) -> Result<BTreeSet<StepId>, RefusalDraft> {
-    let live = input.observed.objects.get(&pool.stateful_set);
-    let wanted = input.desired.objects.get(&pool.stateful_set);
-    let variable =
-        input.stack.clusters.get(cluster).and_then(|it| driver(it.engine).info().seed_variable);
-    let (Some(live), Some(wanted), Some(variable)) = (live, wanted, variable) else {
+    let (pool, seed) = (failed.pool, failed.address.as_str());
+    let Some((live, variable)) = pool.live.zip(pool.engine().info().seed_variable) else {
         return Ok(after);
     };
-    if facts::membership::seed::uses_temporary_seed(input, cluster, pool) {
+    if facts::membership::seed::uses_temporary_seed(input, pool) {
         return Ok(after);
     }
-    let is_running = |address: &&String| match input.observed.topology(cluster) {
-        Some(topology) => topology.running(address).is_ok(),
-        _ => false,
-    };
+    let is_running =
+        |address: &&String| pool.topology.is_some_and(|topology| topology.running(address).is_ok());
     let peer =
         pool.addresses.iter().filter(|it| *it != seed).find(is_running).ok_or_else(|| {
             let why = format!(
@@ -285,7 +276,7 @@ fn seed_from_peer(
             );
             RefusalDraft::new(why, "recover another member of this pool first")
         })?;
-    let manifest = seed::with_seed_address(&wanted.manifest, variable, peer);
+    let manifest = seed::with_seed_address(pool.manifest, variable, peer);
     let (object, uid) = (pool.stateful_set.clone(), live.uid().to_owned());
     let digest = fields::digest(&manifest, &live.value);
     let expect =

@@ -1,13 +1,14 @@
 //! Upgrades between versions that cannot communicate, and the renewal of expired certificates. All members restart at once, and
 //! the database is down until a majority has recovered.
 
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::ObjectKey;
-use tsinfra_model::observed::{DatabaseView, LiveObject};
+use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, Until};
 
-use crate::desired::DesiredPool;
 use crate::planner::draft::{PlanDraft, delete_id, update_id};
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::databases::versions::{
@@ -21,7 +22,7 @@ use crate::planner::steps::waits::{self};
 pub type OldPod<'a> = (&'a ObjectKey, &'a LiveObject);
 
 /// The action and completion condition that make a StatefulSet re-create a pod.
-pub fn recreate_pod(set: &ObjectKey, (key, pod): (&ObjectKey, &LiveObject)) -> (Action, Until) {
+pub fn recreate_pod(set: &ObjectKey, key: &ObjectKey, pod: &LiveObject) -> (Action, Until) {
     let (object, uid, set) = (key.clone(), pod.uid().to_owned(), set.clone());
     let action = Action::restart_pod(object.clone(), pod);
     (action, Until::Recreated { object, uid, set })
@@ -31,21 +32,19 @@ pub fn recreate_pod(set: &ObjectKey, (key, pod): (&ObjectKey, &LiveObject)) -> (
 pub fn restart_all(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, pool): (&str, &DesiredPool),
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
     pods: &[OldPod<'_>],
     mut after: BTreeSet<StepId>,
 ) {
-    let pools = input.desired.clusters.get(name).into_iter().flat_map(|cluster| &cluster.pools);
-    after.extend(pools.map(|pool| update_id(&pool.stateful_set).if_planned()));
+    after.extend(cluster.sets().map(|set| update_id(set).if_planned()));
     // A mixed-version cluster never becomes idle. Skip the wait if members are down or the upgrade has begun.
-    let view = input.observed.databases.get(name);
-    let has_started = versions::images(input, name).any(|(has, wanted)| has == wanted);
-    if matches!(view, Some(DatabaseView::Available(topology)) if topology.all_running())
-        && !has_started
-    {
-        after = waits::wait_idle(input, plan, (name, ALL_POOLS), 0, after);
+
+    let has_started = versions::images(input, cluster.name).any(|(has, wanted)| has == wanted);
+    if cluster.topology.is_some_and(|topology| topology.all_running()) && !has_started {
+        after = waits::wait_idle(plan, cluster, ALL_POOLS, 0, after);
     }
-    let because = if is_down_after_expiry(input, name) {
+    let because = if is_down_after_expiry(input, cluster.name) {
         "members with new certificates reject members with expired ones"
     } else {
         "members on the old and new versions cannot communicate"
@@ -56,7 +55,7 @@ pub fn restart_all(
         let expects =
             vec![expect_same(key, pod), Expect::Present { object: pool.stateful_set.clone() }];
         let title = format!("restart {} {} together with all other members", pool.title, key.name);
-        let (action, until) = recreate_pod(&pool.stateful_set, (key, pod));
+        let (action, until) = recreate_pod(&pool.stateful_set, key, pod);
         let step =
             Step::immediate(action, title, because, after.clone(), pool.ready_within_seconds);
         plan.add_step(delete_id(key), Step { expects, until, risk: Risk::Stops, upgrades, ..step });

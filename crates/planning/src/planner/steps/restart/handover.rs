@@ -1,16 +1,17 @@
 //! Transfers leadership before the leader's pod is deleted, unless the pod delays its own shutdown. An election while a voter's
 //! DNS name does not resolve never completes, and the database stops responding.
 
+use crate::planner::model::pool::PoolModel;
+use db_engine::engine::Engine;
+use db_engine::engine::TopologyMember;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
-use db_engine::drivers::driver;
 use db_engine::engine::{StopDelay, host};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::{LiveObject, stop_delay};
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 
-use crate::desired::DesiredPool;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::versions;
 use crate::planner::input::PlanInput;
@@ -20,24 +21,27 @@ use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 /// The fewest voting members that keep a majority while one restarts. With fewer, a restart leaves the cluster leaderless.
 const MIN_VOTERS: usize = 3;
 
+/// A member whose pod exists and that its database lists.
+#[derive(Clone, Copy)]
+pub struct RunningMember<'a> {
+    pub pool: &'a PoolModel<'a>,
+    pub key: &'a ObjectKey,
+    pub pod: &'a LiveObject,
+    pub address: &'a str,
+    pub entry: &'a TopologyMember,
+}
+
 /// The action that restarts a member's process but keeps its pod, regardless of the pod's preStop hook.
-pub fn restart_in_pod(
-    input: &PlanInput<'_>,
-    cluster: &str,
-    (key, pod): (&ObjectKey, &LiveObject),
-) -> Option<Action> {
-    let command =
-        driver(input.stack.clusters.get(cluster)?.engine).info().restart_command.clone()?;
+pub fn restart_in_pod(engine: &dyn Engine, key: &ObjectKey, pod: &LiveObject) -> Option<Action> {
+    let command = engine.info().restart_command.clone()?;
     let container = pod.as_pod().main_container()?.name()?.to_owned();
     let (pod, uid) = (key.clone(), pod.uid().to_owned());
     Some(Action::Restart { pod, uid, container, command })
 }
 
 /// Whether a pod delays its shutdown until another member is leader.
-fn delays_shutdown(input: &PlanInput<'_>, cluster: &str, pod: &LiveObject, voters: usize) -> bool {
-    let engine = input.stack.clusters.get(cluster).map(|cluster| driver(cluster.engine));
-    voters >= MIN_VOTERS
-        && engine.is_none_or(|engine| stop_delay(engine, &pod.value) == StopDelay::StableLeader)
+fn delays_shutdown(engine: &'static dyn Engine, pod: &LiveObject, voters: usize) -> bool {
+    voters >= MIN_VOTERS && stop_delay(engine, &pod.value) == StopDelay::StableLeader
 }
 
 /// Adds the steps that transfer leadership, if needed. Returns the steps that the member's restart must depend on.
@@ -46,21 +50,19 @@ fn delays_shutdown(input: &PlanInput<'_>, cluster: &str, pod: &LiveObject, voter
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (cluster, pool): (&str, &DesiredPool),
-    (key, pod): (&ObjectKey, &LiveObject),
-    address: &str,
+    member: &RunningMember<'_>,
     before: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    let Some(topology) = input.observed.topology(cluster) else {
+    let RunningMember { pool, key, pod, address, entry } = *member;
+    let Some(topology) = pool.topology else {
         return before;
     };
     let voters = topology.voters.len();
     let Some(voter) = topology.voters.get(address) else { return before };
-    if voters < 2 || delays_shutdown(input, cluster, pod, voters) {
+    if voters < 2 || delays_shutdown(pool.engine(), pod, voters) {
         return before;
     }
-    let action = restart_in_pod(input, cluster, (key, pod)).zip(topology.members.get(address));
-    let Some((action, member)) = action else { return before };
+    let Some(action) = restart_in_pod(pool.engine(), key, pod) else { return before };
     if voter.is_leader {
         plan.findings.note(format!(
             "{} is the leader. If the leader's pod stops before a new leader is elected, the database may stop responding. \
@@ -69,12 +71,12 @@ pub fn steps(
             if voters < MIN_VOTERS {""} else {" After this restart, pods delay their shutdown until a new leader is elected."}
         ));
     }
-    let (object, cluster) = (key.clone(), cluster.to_owned());
+    let (object, cluster) = (key.clone(), pool.cluster.name.clone());
     let others_running = Expect::OthersRunning {
         object: object.clone(),
         cluster: cluster.clone(),
         address: address.to_owned(),
-        id: member.id,
+        id: entry.id,
     };
     let title = format!(
         "if {} {} is the leader, restart its process inside its pod to trigger an election",

@@ -9,17 +9,18 @@
 //! the meantime would be re-created with fewer replicas than pods. The dry run uses the old size, because Kubernetes would reject
 //! the new size without validating the rest.
 
+use crate::planner::model::pool::PoolModel;
+use crate::planner::steps::stateful_set::Completion;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use tsinfra_model::k8s::object::{ANNOTATION_RESTARTED, ObjectKey};
+use tsinfra_model::k8s::object::ANNOTATION_RESTARTED;
 use tsinfra_model::k8s::views::{EnvView, StatefulSetView, containers_mut};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::Change;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::wording::count;
 
-use crate::desired::DesiredObject;
 use crate::planner::draft::{PlanDraft, create_id};
 use crate::planner::facts::objects::recreation::POD_MANAGEMENT_POLICY_FIELD;
 use crate::planner::facts::storage::expansion::{
@@ -63,38 +64,37 @@ struct RecreateTexts {
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (key, object, live): (&ObjectKey, &DesiredObject, &LiveObject),
+    pool: &PoolModel<'_>,
+    live: &LiveObject,
     change: &Change,
     mut after: BTreeSet<StepId>,
-    (until, timeout): (Until, u64),
+    completion: Completion,
 ) -> StepId {
+    let (key, Completion { until, timeout_seconds }) = (&pool.stateful_set, completion);
     let is_ordered = change.fields.iter().any(|field| field.path == POD_MANAGEMENT_POLICY_FIELD);
     let texts = match expansion::size_change(key, &change.fields) {
         SizeChange::Increase => NEW_SIZE,
         _ if is_ordered => PARALLEL_STARTUP,
         _ => MANAGED_RESTARTS,
     };
-    if let Some((_, _, pool)) = input.desired.pool_of(key) {
-        after.extend(expand_storage::add_expansion_steps(input, plan, pool, &after));
-    }
+    after.extend(expand_storage::add_expansion_steps(input, plan, pool, &after));
     let members = live.as_set().replicas().and_then(|members| usize::try_from(members).ok());
     let members = count(members.unwrap_or(0), "pod");
     let (uid, generation) = (live.uid().to_owned(), live.metadata().generation().unwrap_or(0));
     let action = Action::Orphan { object: key.clone(), uid, generation };
     let title = format!("delete {key}, leaving its {members} running");
-    let step =
-        Step { action, title, ..delete_step((key, live), texts.delete_reason, after.clone()) };
+    let step = Step { action, title, ..delete_step(key, live, texts.delete_reason, after.clone()) };
     let gone = Until::Gone { object: key.clone() };
     let step = Step { until: gone, timeout_seconds: ORPHAN_TIMEOUT_SECONDS, ..step };
     after.insert(plan.add_step(StepName::Orphan(key), step));
-    let manifest = with_live_env_order(&live.value, &object.manifest);
+    let manifest = with_live_env_order(&live.value, pool.manifest);
     let manifest = with_restart_annotation(Some(live.as_set().template().0), manifest);
     let action = Action::Create { object: key.clone(), manifest };
     let title = format!("re-create {key} {} and adopt its running pods", texts.title_suffix);
-    let step = Step::immediate(action, title, texts.create_reason, after, timeout);
+    let step = Step::immediate(action, title, texts.create_reason, after, timeout_seconds);
     let repair = repairs::of_creation(input, plan, key);
     let step = Step { expects: vec![Expect::Gone { object: key.clone() }], until, repair, ..step };
-    stateful_set::add_step(input, plan, (key, create_id(key)), step)
+    stateful_set::add_step(input, plan, key, create_id(key), step)
 }
 
 /// Copies the `kubectl rollout restart` annotation from a pod or template into a manifest. Without it, the pod template would

@@ -4,11 +4,13 @@
 //! Kubernetes would continue as soon as a pod is Ready, when its regions may not be running or may have no leader. The trade-off
 //! is that a manual edit of a StatefulSet does not restart any pod.
 
+use super::handover::RunningMember;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
-use db_engine::engine::TopologyMember;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::observed::{DatabaseView, LiveObject};
@@ -18,7 +20,7 @@ use tsinfra_model::plan::step::{
 };
 use tsinfra_model::wording::count;
 
-use crate::desired::{DesiredPool, members};
+use crate::desired::members;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::databases::database::is_queryable;
 use crate::planner::facts::databases::versions;
@@ -38,8 +40,8 @@ use crate::planner::timeouts::{JOIN_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
 const NEW_TEMPLATE: &str = "all members must run the new pod template";
 
 pub struct RollingRestart<'a> {
-    cluster: &'a str,
-    pub pool: &'a DesiredPool,
+    cluster: &'a ClusterModel<'a>,
+    pub pool: &'a PoolModel<'a>,
     /// The reason for the new pod template, if this plan changes it.
     because: Option<String>,
     ready: Vec<OldPod<'a>>,
@@ -52,21 +54,22 @@ impl<'a> RollingRestart<'a> {
     /// Finds the pods to restart because their template changes (`because` is set) or an interrupted apply left them outdated.
     pub fn find(
         input: &PlanInput<'a>,
-        (cluster, pool): (&'a str, &'a DesiredPool),
+        cluster: &'a ClusterModel<'a>,
+        pool: &'a PoolModel<'a>,
         because: Option<String>,
     ) -> Option<Self> {
         // No other member may be down during a replacement.
-        if because.is_none() && dead_member::member_being_replaced(input, cluster).is_some() {
+        if because.is_none() && dead_member::member_being_replaced(input, cluster.name).is_some() {
             return None;
         }
         // The template still has the temporary seed address; a restart now would keep it.
-        if because.is_none() && seed::uses_temporary_seed(input, cluster, pool) {
+        if because.is_none() && seed::uses_temporary_seed(input, pool) {
             return None;
         }
         let old = live_pods(input, pool).filter(|(_, pod)| {
             facts::membership::members::has_old_template(input, pool, pod, because.is_some())
         });
-        let unreachable = unreachable_members(input, cluster);
+        let unreachable = unreachable_members(cluster);
         let is_healthy = |(key, pod): &OldPod<'_>| {
             pod.is_ready() && !unreachable.contains(address(input, key).as_str())
         };
@@ -75,9 +78,8 @@ impl<'a> RollingRestart<'a> {
             return None;
         }
         // If restarts are unsafe, a change to the StatefulSet has already been refused.
-        let is_checked =
-            because.is_some() && input.observed.objects.contains_key(&pool.stateful_set);
-        let blocker = if is_checked { None } else { quorum::restart_blocker(input, cluster, pool) };
+        let is_checked = because.is_some() && pool.live.is_some();
+        let blocker = if is_checked { None } else { quorum::restart_blocker(input, pool) };
         Some(Self { cluster, pool, because, ready, broken, blocker })
     }
 
@@ -89,12 +91,12 @@ impl<'a> RollingRestart<'a> {
     pub fn steps(&self, input: &PlanInput<'_>, plan: &mut PlanDraft, mut before: BTreeSet<StepId>) {
         let (cluster, pool, because) = (self.cluster, self.pool, self.because.as_deref());
         let (mut ready, broken) = (self.ready.clone(), &self.broken);
-        let set = input.observed.objects.get(&pool.stateful_set);
+        let set = pool.live;
         if let Some(why) = &self.blocker {
             if input.operation.is_restart()
                 && facts::membership::members::is_restart_requested(input, pool)
             {
-                return plan.findings.merge(quorum::restart_refusals(input, cluster, pool));
+                return plan.findings.merge(quorum::restart_refusals(input, pool));
             }
             let members = count(ready.len() + broken.len(), pool.title);
             plan.findings.note_for(
@@ -117,77 +119,74 @@ impl<'a> RollingRestart<'a> {
         let why = why.unwrap_or(
             "its pod template is outdated, and Kubernetes does not replace the pod automatically",
         );
-        if versions::needs_full_restart(input, cluster) {
+        if versions::needs_full_restart(input, cluster.name) {
             ready.extend(broken);
-            return restart_all(input, plan, (cluster, pool), &ready, before);
+            return restart_all(input, plan, cluster, pool, &ready, before);
         }
         let live_replicas = set.and_then(|set| set.as_set().replicas());
         let live_replicas = live_replicas
             .unwrap_or_else(|| i64::try_from(live_pods(input, pool).count()).unwrap_or(i64::MAX));
         if live_replicas < i64::from(pool.replicas()) {
-            before = wait_for_new_members(input, plan, (cluster, pool), live_replicas, before);
+            before = wait_for_new_members(input, plan, pool, live_replicas, before);
         }
-        before = restart_broken(input, plan, (cluster, pool), broken, why, before);
+        before = restart_broken(input, plan, pool, broken, why, before);
         let down: BTreeSet<String> = down_members(input, pool, live_replicas)
             .chain(broken.iter().map(|(key, _)| address(input, key)))
             .collect();
         // Control members are observed through serving members, which may start later.
-        let desired = input.desired.clusters.get(cluster);
-        let is_observable = pool.role != Role::Control
-            || desired.is_some_and(|it| is_queryable(input, cluster, it));
+
+        let is_observable = pool.role != Role::Control || is_queryable(input, cluster);
         if is_observable && !down.is_empty() {
-            before = wait_for_rejoin(input, plan, (cluster, pool), down, before);
+            before = wait_for_rejoin(input, plan, pool, down, before);
         }
-        let Some(topology) = input.observed.topology(cluster) else {
+        let Some(topology) = cluster.topology else {
             if ready.is_empty() {
                 wait_rolled_out(plan, pool, pool.replicas(), NEW_TEMPLATE, before);
             } else {
-                defer_or_refuse(input, plan, (cluster, pool), ready.len());
+                defer_or_refuse(input, plan, cluster, pool, ready.len());
             }
             return;
         };
         if because.is_some() {
-            plan.findings.merge(quorum::check_stopped_members(input, (cluster, pool), topology));
+            plan.findings.merge(quorum::check_stopped_members(input, cluster, pool, topology));
         }
         if !ready.is_empty() {
-            before = waits::wait_idle(input, plan, (cluster, &pool.name), 0, before);
+            before = waits::wait_idle(plan, cluster, &pool.name, 0, before);
         }
         plan.findings.merge(rollout::warn_downtime(topology, pool, ready.len()));
         let is_leader = |key: &ObjectKey| {
             topology.voters.get(&address(input, key)).is_some_and(|it| it.is_leader)
         };
         ready.sort_by_key(|(key, _)| (is_leader(key), Reverse(names::ordinal(key))));
-        for old_pod in ready {
-            let address = address(input, old_pod.0);
-            let Some(member) = topology.members.get(&address) else { continue };
-            before = handover::steps(input, plan, (cluster, pool), old_pod, &address, before);
-            let causes_downtime = facts::membership::quorum::is_indispensable(
-                input,
-                (cluster, pool),
-                topology,
-                &address,
-            );
-            let mut step = restart_step((cluster, pool), old_pod, (address, member), why, before);
+        for (key, pod) in ready {
+            let address = address(input, key);
+            let Some(entry) = topology.members.get(&address) else { continue };
+            let member = RunningMember { pool, key, pod, address: &address, entry };
+            before = handover::steps(input, plan, &member, before);
+            let mut step = restart_step(&member, why, before);
             step.upgrades = versions::upgrades(input, &plan.changes, &pool.stateful_set);
-            if causes_downtime {
+            if facts::membership::quorum::is_indispensable(cluster, pool, topology, &address) {
                 step.risk = Risk::Stops;
             } else {
-                step.repair = repairs::of_restart(input, plan, pool, old_pod.1);
+                step.repair = repairs::of_restart(input, plan, pool, pod);
             }
-            before = [plan.add_step(delete_id(old_pod.0), step)].into();
+            before = [plan.add_step(delete_id(key), step)].into();
         }
         wait_rolled_out(plan, pool, pool.replicas(), NEW_TEMPLATE, before);
     }
 }
 
-fn live_pods<'a>(input: &PlanInput<'a>, pool: &'a DesiredPool) -> impl Iterator<Item = OldPod<'a>> {
+fn live_pods<'a>(
+    input: &PlanInput<'a>,
+    pool: &'a PoolModel<'a>,
+) -> impl Iterator<Item = OldPod<'a>> {
     input.observed.pods_of(&pool.stateful_set).filter(|(_, pod)| !pod.is_terminating())
 }
 
 /// The members that the database cannot reach, although their pods may be Ready. Empty if at least half of all members appear
 /// unreachable, because that also happens when a new leader has not received heartbeats yet.
-fn unreachable_members<'a>(input: &PlanInput<'a>, cluster: &str) -> BTreeSet<&'a str> {
-    let Some(topology) = input.observed.topology(cluster) else {
+fn unreachable_members<'a>(cluster: &ClusterModel<'a>) -> BTreeSet<&'a str> {
+    let Some(topology) = cluster.topology else {
         return BTreeSet::new();
     };
     let unreachable = topology.members.keys().filter(|it| topology.is_unreachable(it));
@@ -203,11 +202,11 @@ fn address(input: &PlanInput<'_>, pod: &ObjectKey) -> String {
 fn wait_for_new_members(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (cluster, pool): (&str, &DesiredPool),
+    pool: &PoolModel<'_>,
     live_replicas: i64,
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    let name = StepName::Join(cluster, &pool.name, MemberFilter::New);
+    let name = StepName::Join(&pool.cluster.name, &pool.name, MemberFilter::New);
     let is_new = |address: &&String| {
         names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) >= live_replicas)
     };
@@ -215,7 +214,7 @@ fn wait_for_new_members(
     let addresses: BTreeSet<String> = pool.addresses.iter().filter(is_new).cloned().collect();
     let members = count(addresses.len(), &format!("new {}", pool.title));
     let title = format!("wait for {members} of `{}` to join the database", pool.stateful_set.name);
-    let until = waits::until_serving(input, cluster, addresses);
+    let until = waits::until_serving(input, &pool.cluster.name, addresses);
     let because = "new members must join before the rolling restart begins";
     let timeout = ready_seconds(pool) + JOIN_TIMEOUT_SECONDS;
     [plan.add_step(name, Step::waiting(title, because, after, until, timeout))].into()
@@ -225,7 +224,7 @@ fn wait_for_new_members(
 pub fn restart_broken(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (cluster, pool): (&str, &DesiredPool),
+    pool: &PoolModel<'_>,
     broken: &[OldPod<'_>],
     why: &str,
     before: BTreeSet<StepId>,
@@ -233,7 +232,7 @@ pub fn restart_broken(
     for (key, pod) in broken {
         let object = (*key).clone();
         let (symptom, expect) = if pod.is_ready() {
-            let (cluster, address) = (cluster.to_owned(), address(input, key));
+            let (cluster, address) = (pool.cluster.name.clone(), address(input, key));
             (
                 "unreachable from the database",
                 Expect::MemberUnreachable { object, cluster, address },
@@ -242,7 +241,7 @@ pub fn restart_broken(
             ("not ready", Expect::NotReady { object, uid: pod.uid().to_owned() })
         };
         let title = format!("restart {} {} ({symptom})", pool.title, key.name);
-        let (action, until) = recreate_pod(&pool.stateful_set, (key, pod));
+        let (action, until) = recreate_pod(&pool.stateful_set, key, pod);
         let step = Step::immediate(action, title, why, before.clone(), STOP_TIMEOUT_SECONDS_MIN);
         let expects = vec![expect, Expect::Present { object: pool.stateful_set.clone() }];
         let repair = repairs::of_recovery(input, plan, pool, pod);
@@ -256,33 +255,29 @@ pub fn restart_broken(
 fn wait_for_rejoin(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (cluster, pool): (&str, &DesiredPool),
+    pool: &PoolModel<'_>,
     addresses: BTreeSet<String>,
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    let name = StepName::Join(cluster, &pool.name, MemberFilter::Down);
+    let name = StepName::Join(&pool.cluster.name, &pool.name, MemberFilter::Down);
     let members = count(addresses.len(), pool.title);
     let title =
         format!("wait for {members} of `{}` to rejoin the database", pool.stateful_set.name);
-    let until = waits::until_serving(input, cluster, addresses);
+    let until = waits::until_serving(input, &pool.cluster.name, addresses);
     let because = "members that are down must recover before other members restart";
     let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
     [plan.add_step(name, Step::waiting(title, because, after, until, timeout))].into()
 }
 
-pub fn restart_step(
-    (cluster, pool): (&str, &DesiredPool),
-    (key, pod): OldPod<'_>,
-    (address, member): (String, &TopologyMember),
-    why: &str,
-    after: BTreeSet<StepId>,
-) -> Step {
-    let (object, uid, cluster) = (key.clone(), pod.uid().to_owned(), cluster.to_owned());
+pub fn restart_step(member: &RunningMember<'_>, why: &str, after: BTreeSet<StepId>) -> Step {
+    let RunningMember { pool, key, pod, address, entry } = *member;
+    let (object, uid) = (key.clone(), pod.uid().to_owned());
+    let (cluster, address) = (pool.cluster.name.clone(), address.to_owned());
     let others_running = Expect::OthersRunning {
         object: object.clone(),
         cluster: cluster.clone(),
         address: address.clone(),
-        id: member.id,
+        id: entry.id,
     };
     Step {
         action: Action::restart_pod(object.clone(), pod),
@@ -294,7 +289,7 @@ pub fn restart_step(
             Expect::Present { object: pool.stateful_set.clone() },
         ],
         after,
-        until: Until::MemberRejoined { object, uid, cluster, address, since: member.since.clone() },
+        until: Until::MemberRejoined { object, uid, cluster, address, since: entry.since.clone() },
         timeout_seconds: pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS,
         risk: Risk::Restarts,
         bytes: 0,
@@ -306,7 +301,7 @@ pub fn restart_step(
 /// The addresses of existing members whose pods are missing, not Ready or terminating.
 fn down_members<'a>(
     input: &'a PlanInput<'_>,
-    pool: &'a DesiredPool,
+    pool: &'a PoolModel<'a>,
     live_replicas: i64,
 ) -> impl Iterator<Item = String> + 'a {
     let is_serving = |address: &&String| {
@@ -320,10 +315,9 @@ fn down_members<'a>(
 }
 
 /// Returns whether this plan creates a missing StatefulSet, without which the database may be unable to recover.
-fn restores_members(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
+fn restores_members(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
     let has_data = input.observed.claims_of(&pool.stateful_set).next().is_some();
-    !input.observed.objects.contains_key(&pool.stateful_set)
-        && (pool.role == Role::Control || has_data)
+    pool.live.is_none() && (pool.role == Role::Control || has_data)
 }
 
 /// Refuses to restart running members while the topology is unknown. If this plan restores missing members, or the control members
@@ -331,15 +325,12 @@ fn restores_members(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
 fn defer_or_refuse(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (cluster, pool): (&str, &DesiredPool),
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
     members: usize,
 ) {
-    let may_recover = input
-        .desired
-        .clusters
-        .get(cluster)
-        .is_some_and(|desired| desired.pools.iter().any(|pool| restores_members(input, pool)));
-    let why = match input.observed.databases.get(cluster) {
+    let may_recover = cluster.pools.iter().any(|pool| restores_members(input, pool));
+    let why = match input.observed.databases.get(cluster.name) {
         Some(DatabaseView::Unreachable { why }) if !may_recover => format!(": {why}"),
         _ if may_recover || pool.role == Role::Control => {
             plan.findings.note_for(

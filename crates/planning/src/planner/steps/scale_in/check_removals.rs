@@ -3,9 +3,9 @@
 //! The check covers every failed member, because tsinfra cannot drain those first. TDengine refuses to move a vgroup off an
 //! offline dnode, and `MIGRATE REGION` from a DataNode that is down has not been tested against IoTDB.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
-use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology, host};
 use db_engine::placement::layout::MoveRole;
 use db_engine::placement::replica_map::ReplicaMap;
@@ -14,7 +14,6 @@ use db_engine::placement::separation_loss::{FailureDomain, SeparationLoss};
 use tsinfra_model::plan::step::{Action, Expect, Step, Until};
 use tsinfra_model::wording::summarize_names;
 
-use crate::desired::DesiredCluster;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::RegionContext;
@@ -24,11 +23,11 @@ use crate::planner::rules::databases::colocation::{Colocation, ColocationCause};
 /// Requires consent if removing members could colocate replicas. `why` explains why running members are not drained first.
 pub fn check_with_placement(
     plan: &mut PlanDraft,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
     why: &str,
 ) {
-    let Some((topology, removed)) = removed(regions.input, plan, (regions.cluster, cluster)) else {
+    let Some((topology, removed)) = removed(plan, cluster) else {
         return;
     };
     let indexes =
@@ -54,16 +53,15 @@ pub fn check_with_placement(
 pub fn check_without_placement(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
 ) {
-    let Some((topology, removed)) = removed(input, plan, (name, cluster)) else { return };
-    let Some(declared) = input.stack.clusters.get(name) else { return };
+    let Some((topology, removed)) = removed(plan, cluster) else { return };
     let replicas = if topology.databases.is_empty() {
-        declared.schema_replication.max(declared.data_replication)
+        cluster.declared.schema_replication.max(cluster.declared.data_replication)
     } else {
         topology.max_replicas()
     };
-    let storing = || cluster.pools.iter().filter(|pool| pool.role.stores_data());
+    let storing = || cluster.storage_pools();
     let members = topology.members.iter().filter(|(address, member)| {
         member.regions > 0 || storing().any(|pool| pool.addresses.contains(*address))
     });
@@ -72,7 +70,7 @@ pub fn check_without_placement(
     else {
         return;
     };
-    let locations = Locations::new(input, name, cluster, &replica_map);
+    let locations = Locations::new(input, cluster.name, cluster, &replica_map);
     let all: BTreeSet<&String> =
         storing().flat_map(|it| &it.addresses).chain(&replica_map.members).collect();
     let is_at_risk = |(at, domain): &(usize, FailureDomain)| {
@@ -85,7 +83,7 @@ pub fn check_without_placement(
     let domains = FailureDomain::ALL.into_iter().enumerate().filter(is_at_risk).map(|(_, it)| it);
     let why = "the database did not report its replica placement";
     plan.findings.merge(
-        Colocation::with_unknown_count(name, domains, cause(topology, &removed, why))
+        Colocation::with_unknown_count(cluster.name, domains, cause(topology, &removed, why))
             .require_consent(input),
     );
 }
@@ -105,17 +103,16 @@ fn cause(topology: &Topology, removed: &BTreeSet<String>, why: &str) -> Colocati
 /// Returns the topology and the members that the plan removes while they hold replicas. `None` if there are none, if the engine
 /// separates replicas itself, or if the engine accepts no move targets and so reports no groups to check.
 fn removed<'a>(
-    input: &PlanInput<'a>,
     plan: &PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'a>,
 ) -> Option<(&'a Topology, BTreeSet<String>)> {
-    let topology = input.observed.topology(name)?;
-    let engine = driver(cluster.database.engine);
+    let topology = cluster.topology?;
+    let engine = cluster.engine;
     if !engine.info().can_move_groups || engine.info().replica_separation == Separation::Zones {
         return None;
     }
     let sets = cluster.pools.iter().map(|pool| pool.stateful_set.name.as_str());
-    let steps = plan.steps.about(sets.chain([name]));
+    let steps = plan.steps.about(sets.chain([cluster.name]));
     let removed = steps.into_iter().filter_map(|(_, step)| removes(step));
     let holds = |address: &&String| topology.members.get(*address).is_some_and(|it| it.regions > 0);
     let removed: BTreeSet<String> = removed.filter(holds).cloned().collect();

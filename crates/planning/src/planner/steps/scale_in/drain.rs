@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use db_engine::database_change::DatabaseChange;
-use db_engine::drivers::driver;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::{DatabaseScope, LiveObject};
 use tsinfra_model::plan::step::{
@@ -35,57 +34,53 @@ pub fn remove_one_at_a_time(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
-    (database, after, can_empty): (&DatabaseScope, &BTreeSet<StepId>, bool),
-    remove_pod: impl Fn(&mut PlanDraft, (u32, &DepartingMember), BTreeSet<StepId>) -> BTreeSet<StepId>,
+    after: &BTreeSet<StepId>,
+    can_empty: bool,
+    remove_pod: impl Fn(&mut PlanDraft, &DepartingMember, BTreeSet<StepId>) -> BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
     let departing = shrinking.departing_members(input).unwrap_or_default();
     let timeout = shrinking.drain_seconds(input);
     let mut before = wait_for_restarts(input, plan, shrinking, &departing, after);
-    let needs_statement = |(_, member_to_remove): &(u32, DepartingMember)| {
-        !member_to_remove.is_lost
-            && member_to_remove.listed.as_ref().is_some_and(|listed| listed.removal.is_some())
+    let needs_statement = |member: &DepartingMember| {
+        !member.is_lost && member.listed.as_ref().is_some_and(|listed| listed.removal.is_some())
     };
     if !departing.is_empty() && departing.iter().all(needs_statement) {
-        let scope = (shrinking.cluster.name.as_str(), shrinking.desired.name.as_str());
-        before = waits::wait_idle(input, plan, scope, timeout, before);
+        before =
+            waits::wait_idle(plan, shrinking.cluster, &shrinking.desired.name, timeout, before);
     }
-    let is_emptied =
-        can_empty && empty_members::is_idle_first(input, plan, &shrinking.cluster.name);
-    let is_member = |ordinal: u32| ordinal < shrinking.current_replicas;
-    let is_drained_first =
-        |ordinal: u32, member: &DepartingMember| member.is_lost && is_member(ordinal);
-    let drain = |plan: &mut PlanDraft, ordinal, member, after: &BTreeSet<StepId>| {
-        let ready = ready_preconditions(shrinking, &departing, ordinal);
-        drain(plan, shrinking, database, (member, timeout, is_emptied), ready, after)
+    let is_emptied = can_empty && empty_members::is_idle_first(input, plan, shrinking.cluster.name);
+    let is_in_set = |member: &DepartingMember| member.ordinal < shrinking.current_replicas;
+    let is_drained_first = |member: &DepartingMember| member.is_lost && is_in_set(member);
+    let drain = |plan: &mut PlanDraft, member: &DepartingMember, after: &BTreeSet<StepId>| {
+        let ready = ready_preconditions(shrinking, &departing, member.ordinal);
+        drain(plan, shrinking, member, timeout, is_emptied, ready, after)
     };
-    for (ordinal, member) in departing.iter().filter(|(it, member)| is_drained_first(*it, member)) {
-        before.extend(drain(plan, *ordinal, member, &before));
+    for member in departing.iter().filter(|member| is_drained_first(member)) {
+        before.extend(drain(plan, member, &before));
     }
-    for (ordinal, member_to_remove) in &departing {
-        let mut after = before.clone();
-        if !is_drained_first(*ordinal, member_to_remove) {
-            after.extend(drain(plan, *ordinal, member_to_remove, &before));
+    for member in &departing {
+        if !is_drained_first(member) {
+            before.extend(drain(plan, member, &before));
         }
-        if !is_member(*ordinal) {
-            before = after;
+        if !is_in_set(member) {
             continue;
         }
-        let gone = remove_pod(plan, (*ordinal, member_to_remove), after);
-        for (claim, _) in claims::for_member(input, &shrinking.desired.stateful_set, *ordinal) {
-            let removed = shrinking.expect_removed(member_to_remove);
-            purge_data::delete_departed_claim(input, plan, claim, removed, &gone);
+        before = remove_pod(plan, member, before);
+        for (claim, _) in claims::for_member(input, &shrinking.desired.stateful_set, member.ordinal)
+        {
+            let removed = shrinking.expect_removed(member);
+            purge_data::delete_departed_claim(input, plan, claim, removed, &before);
         }
-        before = gone;
     }
     before
 }
 
 pub fn forces_removal(input: &PlanInput<'_>, shrinking: &ShrinkingPool<'_>) -> bool {
-    let is_forced = |member_to_remove: &DepartingMember| {
-        let removal = member_to_remove.listed.as_ref().and_then(|listed| listed.removal.as_ref());
+    let is_forced = |member: &DepartingMember| {
+        let removal = member.listed.as_ref().and_then(|listed| listed.removal.as_ref());
         removal.is_some_and(|removal| removal.forced.is_some())
     };
-    shrinking.departing_members(input).is_ok_and(|all| all.iter().any(|(_, it)| is_forced(it)))
+    shrinking.departing_members(input).is_ok_and(|all| all.iter().any(is_forced))
 }
 
 /// Adds a wait for members that are still restarting, if any. Failed members are excluded.
@@ -93,17 +88,17 @@ fn wait_for_restarts(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
-    departing: &[(u32, DepartingMember)],
+    departing: &[DepartingMember],
     after: &BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
     let is_fully_ready =
         |live: &LiveObject| live.is_fully_ready(i64::from(shrinking.current_replicas));
-    if !departing.iter().all(|(_, member_to_remove)| member_to_remove.listed.is_some())
+    if !departing.iter().all(|member| member.listed.is_some())
         || shrinking.live.is_none_or(is_fully_ready)
     {
         return after.clone();
     }
-    if !departing.iter().any(|(_, member_to_remove)| member_to_remove.is_lost) {
+    if !departing.iter().any(|member| member.is_lost) {
         plan.findings.merge(removals::report_unready_members(departing));
         let (pool, replicas) = (shrinking.desired, shrinking.current_replicas);
         let ready =
@@ -119,12 +114,12 @@ fn wait_for_restarts(
     if others.iter().all(|ordinal| is_ready(input, &shrinking.pod(*ordinal))) {
         return after.clone();
     }
-    let (cluster, pool) = (&shrinking.cluster.name, &shrinking.desired.name);
+    let (cluster, pool) = (shrinking.cluster.name, &shrinking.desired.name);
     let members = wording::count(others.len(), shrinking.desired.title);
     let title =
         format!("wait for the database to report the other {members} of `{}` as running", set.name);
     let addresses = others.iter().map(|it| members::address(input.stack, &set.name, *it)).collect();
-    let until = waits::until_serving(input, &shrinking.cluster.name, addresses);
+    let until = waits::until_serving(input, shrinking.cluster.name, addresses);
     let timeout = durations::ready_seconds(shrinking.desired) + JOIN_TIMEOUT_SECONDS;
     let step = Step::waiting(title, WHILE_OTHERS_RESTART, after.clone(), until, timeout);
     [plan.add_step(StepName::Join(cluster, pool, MemberFilter::Remaining), step)].into()
@@ -133,14 +128,14 @@ fn wait_for_restarts(
 /// What must be Ready before a running member is drained: its StatefulSet or, if some members have failed, each other pod.
 fn ready_preconditions(
     shrinking: &ShrinkingPool<'_>,
-    departing: &[(u32, DepartingMember)],
+    departing: &[DepartingMember],
     ordinal: u32,
 ) -> Vec<Expect> {
     let ready = |object: ObjectKey| Expect::Ready { object };
     if shrinking.live.is_none() {
         return vec![ready(shrinking.pod(ordinal))];
     }
-    if !departing.iter().any(|(_, member_to_remove)| member_to_remove.is_lost) {
+    if !departing.iter().any(|member| member.is_lost) {
         return vec![ready(shrinking.desired.stateful_set.clone())];
     }
     let others = shrinking.surviving_ordinals(departing, ordinal + 1);
@@ -152,23 +147,24 @@ fn ready_preconditions(
 pub fn drain(
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
-    database: &DatabaseScope,
-    (member_to_remove, timeout_seconds, is_emptied): (&DepartingMember, u64, bool),
+    member: &DepartingMember,
+    timeout_seconds: u64,
+    is_emptied: bool,
     ready: Vec<Expect>,
     after: &BTreeSet<StepId>,
 ) -> Option<StepId> {
-    let ListedMember { id, regions, down_status, removal } = member_to_remove.listed.as_ref()?;
-    let (pod, address, cluster_name) =
-        (&member_to_remove.pod, &member_to_remove.address, &shrinking.cluster.name);
+    let ListedMember { id, regions, down_status, removal } = member.listed.as_ref()?;
+    let (pod, address) = (&member.pod, &member.address);
+    let (cluster_name, database) = (shrinking.cluster.name, &shrinking.cluster.database);
     let (title, name, mut is_loss) = (shrinking.desired.title, &pod.name, false);
     let is_storing = shrinking.desired.role != Role::Control;
     let is_emptied = is_emptied && removal.is_some() && *regions > 0;
     let (action, expects, heading) = match removal {
-        Some(Removal { statement, forced: gives_up, .. }) => {
-            let words = driver(database.engine).info().terms;
+        Some(Removal { statement, forced, .. }) => {
+            let words = shrinking.cluster.engine.info().terms;
             let (holds, text) = (wording::replica_count(*regions, words), &statement.text);
-            is_loss = gives_up.as_ref().is_some_and(ForcedRemoval::is_data_loss);
-            let heading = match (down_status, gives_up) {
+            is_loss = forced.as_ref().is_some_and(ForcedRemoval::is_data_loss);
+            let heading = match (down_status, forced) {
                 (Some(_), Some(forced)) => {
                     let message = forced_removals::describe_effect(forced, *regions);
                     format!("force-remove failed {title} {name} ({message}): `{text}`")
@@ -182,8 +178,9 @@ pub fn drain(
                 (None, _) if !is_storing => format!("decommission {title} {name}: `{text}`"),
                 (None, _) => format!("drain {title} {name} ({holds}): `{text}`"),
             };
-            let (object, cluster, address) = (pod.clone(), cluster_name.clone(), address.clone());
-            let precondition = match gives_up {
+            let (object, cluster, address) =
+                (pod.clone(), cluster_name.to_owned(), address.clone());
+            let precondition = match forced {
                 Some(_) => Expect::MemberLost { object, cluster, address, id: *id },
                 None => Expect::OthersRunning { object, cluster, address, id: *id },
             };
@@ -202,7 +199,7 @@ pub fn drain(
     let before = removal.as_ref().and_then(|removal| removal.before.clone());
     let after = match before {
         Some(change) => {
-            [add_preparation_step(plan, cluster_name, (pod, database), change, after)].into()
+            [add_preparation_step(plan, cluster_name, pod, database, change, after)].into()
         }
         None => after.clone(),
     };
@@ -218,7 +215,7 @@ pub fn drain(
         expects,
         after,
         until: Until::MemberRemoved {
-            cluster: cluster_name.clone(),
+            cluster: cluster_name.to_owned(),
             address: address.clone(),
             id: *id,
         },
@@ -244,7 +241,8 @@ pub fn drain(
 fn add_preparation_step(
     plan: &mut PlanDraft,
     cluster: &str,
-    (pod, database): (&ObjectKey, &DatabaseScope),
+    pod: &ObjectKey,
+    database: &DatabaseScope,
     change: DatabaseChange,
     after: &BTreeSet<StepId>,
 ) -> StepId {
@@ -269,15 +267,14 @@ pub fn force_delete(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
-    member_to_remove: &DepartingMember,
+    member: &DepartingMember,
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    let Some(live) = removal::pod_to_force_delete(input, member_to_remove) else {
+    let Some(live) = removal::pod_to_force_delete(input, member) else {
         return after;
     };
-    let left = shrinking.expect_removed(member_to_remove);
-    let until = Until::Gone { object: member_to_remove.pod.clone() };
+    let left = shrinking.expect_removed(member);
+    let until = Until::Gone { object: member.pod.clone() };
     let because = "the member has been removed from the database, and its node is down";
-    [remove::force_delete_pod(plan, (&member_to_remove.pod, live), because, left, after, until)]
-        .into()
+    [remove::force_delete_pod(plan, &member.pod, live, because, left, after, until)].into()
 }

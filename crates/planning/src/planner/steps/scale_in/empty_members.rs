@@ -1,6 +1,8 @@
 //! Moves replicas off departing members before their removal, if the engine accepts move targets. Otherwise, the database might
 //! choose members that are removed next.
 
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::engine::{MemberState, host};
@@ -8,7 +10,6 @@ use tsinfra_model::observed::DatabaseView;
 use tsinfra_model::plan::region_impact::MoveSummary;
 use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 
-use crate::desired::{DesiredCluster, DesiredPool};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::facts::databases::regions::shares::PlannedMoves;
@@ -27,21 +28,22 @@ use crate::planner::steps::waits;
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-    (regions, filling): (&RegionContext<'_>, &PlannedMoves),
+    cluster: &ClusterModel<'_>,
+    regions: &RegionContext<'_>,
+    filling: &PlannedMoves,
     moving: &MoveSummary,
 ) -> Result<BTreeSet<StepId>, String> {
-    let has_statement = !removal_statements(plan, name).is_empty();
-    check(plan, (regions, filling), has_statement, is_idle_first(input, plan, name))?;
+    let has_statement = !removal_statements(plan, cluster.name).is_empty();
+    check(plan, regions, filling, has_statement, is_idle_first(input, plan, cluster.name))?;
     let cause = ColocationCause::for_moves(regions.locations);
     let closer = filling.closer(regions.locations);
-    plan.findings.merge(Colocation::new(name, &closer, cause).require_consent(input));
+    plan.findings.merge(Colocation::new(cluster.name, &closer, cause).require_consent(input));
     // The targets must be running, and the database must be idle.
-    let stays = |pool: &&DesiredPool| !members::shrinks(input, pool);
-    let joined = cluster.pools.iter().filter(stays).flat_map(|pool| waits::join_steps(name, pool));
-    let mut after = waits_before_removals(plan, name);
-    after.extend(joined.chain(waits::last_statements(plan, name)));
-    Ok(move_regions::steps(input, plan, (name, cluster), (regions, filling), moving, after))
+    let stays = |pool: &&PoolModel<'_>| !members::shrinks(input, pool);
+    let joined = cluster.pools.iter().filter(stays).flat_map(|pool| waits::join_steps(pool));
+    let mut after = waits_before_removals(plan, cluster.name);
+    after.extend(joined.chain(waits::last_statements(plan, cluster.name)));
+    Ok(move_regions::steps(input, plan, cluster, regions, filling, moving, after))
 }
 
 /// Checks whether tsinfra can move the replicas off the members that the plan removes.
@@ -50,7 +52,8 @@ pub fn steps(
 /// Why the replicas cannot be moved now, as a clause.
 pub fn check(
     plan: &PlanDraft,
-    (regions, filling): (&RegionContext<'_>, &PlannedMoves),
+    regions: &RegionContext<'_>,
+    filling: &PlannedMoves,
     has_removal: bool,
     is_idle_first: bool,
 ) -> Result<(), String> {
@@ -66,7 +69,7 @@ pub fn check(
     if is_idle_first {
         expected.busy.clear();
     }
-    move_blocker(plan, (name, &expected), regions, (layout, outcome)).map_or(Ok(()), Err)?;
+    move_blocker(plan, name, &expected, regions, layout, outcome).map_or(Ok(()), Err)?;
     // A read-only member hands over its replicas like any other; that includes IoTDB's compute nodes.
     let is_down = |state| !matches!(state, MemberState::Running | MemberState::ReadOnly);
     if let Some((address, member)) = topology.members.iter().find(|(_, it)| is_down(it.state)) {

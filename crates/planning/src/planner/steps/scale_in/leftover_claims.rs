@@ -1,5 +1,6 @@
 //! Cleans up after an interrupted scale-in.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::drivers::terms_for_member;
@@ -37,12 +38,12 @@ pub fn clean_up(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Findings {
             held.entry(set).or_default().push((claim, volume, live));
         }
     }
-    for (name, cluster) in &input.desired.clusters {
-        let retired = retired_pools::pools(input, name, cluster);
-        for pool in cluster.pools.iter().chain(&retired) {
+    for cluster in &input.model.clusters {
+        let retired = retired_pools::pools(input, cluster);
+        for pool in cluster.desired.pools.iter().chain(&retired) {
             let mut remove = |plan: &mut PlanDraft, claim: &ObjectKey| {
                 let ordinal = retired_pools::ordinal_above(input, pool, claim)?;
-                remove_leftover_member(input, plan, (name, pool), ordinal, &mut kept)
+                remove_leftover_member(input, plan, cluster, pool, ordinal, &mut kept)
             };
             for (claim, _) in claims::for_pool(input, &pool.stateful_set) {
                 if let Some((precondition, after)) = remove(plan, claim) {
@@ -68,12 +69,13 @@ pub fn clean_up(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Findings {
 fn remove_leftover_member(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, desired): (&str, &DesiredPool),
+    cluster: &ClusterModel<'_>,
+    desired: &DesiredPool,
     ordinal: u32,
     kept: &mut Findings,
 ) -> Option<(Expect, BTreeSet<StepId>)> {
-    let shrinking = ShrinkingPool::with_replicas(input, name, desired, desired.replicas())?;
-    let topology = input.observed.topology(name)?;
+    let shrinking = ShrinkingPool::with_replicas(input, cluster, desired, desired.replicas());
+    let topology = cluster.topology?;
     let pod = shrinking.pod(ordinal);
     let mut stopped = BTreeSet::new();
     match input.observed.objects.get(&pod) {
@@ -98,7 +100,7 @@ fn remove_leftover_member(
                 "To restore the member, increase `nodes`".to_owned()
             };
             let forced =
-                forced_removal::forced_removal(input, shrinking.cluster, topology, &address);
+                forced_removal::forced_removal(input, cluster.declared, topology, &address);
             let offer = forced.ok().map(|it| forced_removals::suggestion(&pod, &it));
             let (offer, consents) = offer.unzip();
             let offer = offer.map(|it| format!(" {it}."));
@@ -118,9 +120,8 @@ fn remove_leftover_member(
         }
     };
     let precondition = shrinking.expect_removed(&departing);
-    let database = &input.desired.clusters.get(name)?.database;
-    let timed = (&departing, shrinking.drain_seconds(input), false);
-    let drained = drain(plan, &shrinking, database, timed, Vec::new(), &stopped);
+    let timeout = shrinking.drain_seconds(input);
+    let drained = drain(plan, &shrinking, &departing, timeout, false, Vec::new(), &stopped);
     stopped.extend(drained);
     Some((precondition, stopped))
 }

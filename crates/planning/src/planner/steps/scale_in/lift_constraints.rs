@@ -1,23 +1,23 @@
 //! Lifts the constraints that kept data off compute members, after the last of them is removed. Lifting them earlier would move
 //! data onto departing members.
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
-use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology, host};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::step::StepId;
 
-use crate::desired::{DesiredCluster, members};
+use crate::desired::members;
 use crate::planner::draft::{PlanDraft, drain_id};
 use crate::planner::input::PlanInput;
 use crate::planner::steps::databases::change_database;
 use crate::planner::steps::rebalance::move_regions;
 
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    for (name, cluster) in &input.desired.clusters {
-        if let Some(topology) = input.observed.topology(name) {
-            step(input, plan, (name, cluster), topology);
+    for cluster in &input.model.clusters {
+        if let Some(topology) = cluster.topology {
+            step(input, plan, cluster, topology);
         }
     }
 }
@@ -25,12 +25,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 fn step(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     topology: &Topology,
 ) -> Option<StepId> {
-    let declared = input.stack.clusters.get(name)?;
-    let spec = members::spec(input.stack, declared);
-    let change = driver(declared.engine).remove_constraints(&spec, topology)?;
+    let spec = members::spec(input.stack, cluster.declared);
+    let change = cluster.engine.remove_constraints(&spec, topology)?;
     let mut after = BTreeSet::new();
     for (address, member) in &topology.members {
         let drain =
@@ -43,8 +42,8 @@ fn step(
             return None;
         }
     }
-    after.extend(move_regions::prepare_moves(input, plan, (name, cluster)));
+    after.extend(move_regions::prepare_moves(plan, cluster));
     let change_name = change.name.clone();
-    let step = change_database::step(input, cluster, (name, cluster.seed_pool()?), change, after)?;
-    Some(plan.add_statement(name, &change_name, step))
+    let step = change_database::step(input, cluster, cluster.seed_pool()?, change, after)?;
+    Some(plan.add_statement(cluster.name, &change_name, step))
 }

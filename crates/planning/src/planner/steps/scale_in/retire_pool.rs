@@ -1,6 +1,7 @@
 //! Removes a pool from a running cluster. Its members are drained one at a time, then its StatefulSet and Service are deleted
 //! (safety rules 2, 6 and 7).
 
+use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::Kind;
@@ -10,11 +11,11 @@ use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::wording::count;
 
-use crate::desired::{DesiredCluster, DesiredPool};
+use crate::desired::DesiredPool;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartingMember;
-use crate::planner::facts::membership::{members, removal, retired_pools};
+use crate::planner::facts::membership::{removal, retired_pools};
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::scale_in::drain::{
@@ -27,15 +28,11 @@ use crate::planner::timeouts::{API_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
 const POOL_UNDECLARED: &str = "the stack no longer declares its pool";
 
 /// Adds waits for members that are still joining the cluster, because they will receive the data of a removed pool.
-pub fn wait_for_receivers(
-    input: &PlanInput<'_>,
-    plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-) {
+pub fn wait_for_receivers(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     for pool in &cluster.pools {
-        if members::for_pool(input, name, pool).any(|it| it.is_joining()) {
+        if pool.members.iter().any(|it| it.is_joining()) {
             let because = "they receive the data from the decommissioned members";
-            waits::ensure_pool_wait(input, plan, name, pool, because);
+            waits::ensure_pool_wait(input, plan, pool, because);
         }
     }
 }
@@ -44,31 +41,32 @@ pub fn wait_for_receivers(
 pub fn drain_members(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (cluster, shrinking): (&DesiredCluster, &ShrinkingPool<'_>),
+    shrinking: &ShrinkingPool<'_>,
     after: &BTreeSet<StepId>,
     can_empty: bool,
 ) -> BTreeSet<StepId> {
-    let (start, all_listed) =
-        ((&cluster.database, after, can_empty), shrinking.lists_all_members(input));
-    remove_one_at_a_time(input, plan, shrinking, start, |plan, departing, after| {
+    let all_listed = shrinking.lists_all_members(input);
+    remove_one_at_a_time(input, plan, shrinking, after, can_empty, |plan, departing, after| {
         let Some(live) = shrinking.live else {
             return delete_pod(input, plan, shrinking, departing, after);
         };
         // A member that never joined may never become ready.
         let until = shrinking.scale_down_condition(input, departing, all_listed);
-        let scaled = scale_down(plan, (shrinking, live), until, departing, after);
-        drain::force_delete(input, plan, shrinking, departing.1, [scaled].into())
+        let scaled = scale_down(plan, shrinking, live, until, departing, after);
+        drain::force_delete(input, plan, shrinking, departing, [scaled].into())
     })
 }
 
 /// Adds a step that lowers a StatefulSet's replica count by one to stop a decommissioned member. No other field changes.
 fn scale_down(
     plan: &mut PlanDraft,
-    (shrinking, live): (&ShrinkingPool<'_>, &LiveObject),
+    shrinking: &ShrinkingPool<'_>,
+    live: &LiveObject,
     until: Until,
-    (ordinal, departing): (u32, &DepartingMember),
+    departing: &DepartingMember,
     after: BTreeSet<StepId>,
 ) -> StepId {
+    let ordinal = departing.ordinal;
     let (set, uid) = (&shrinking.desired.stateful_set, live.uid().to_owned());
     let members = count(ordinal as usize, "member");
     let action = Action::Scale { object: set.clone(), uid, from: ordinal + 1, to: ordinal };
@@ -84,14 +82,14 @@ fn delete_pod(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     shrinking: &ShrinkingPool<'_>,
-    (_, departing): (u32, &DepartingMember),
+    departing: &DepartingMember,
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
     if removal::pod_to_force_delete(input, departing).is_some() {
         return drain::force_delete(input, plan, shrinking, departing, after);
     }
     let Some(live) = input.observed.objects.get(&departing.pod) else { return after };
-    let mut step = deletion(plan, (&departing.pod, live), POOL_UNDECLARED, after);
+    let mut step = deletion(plan, &departing.pod, live, POOL_UNDECLARED, after);
     step.until = Until::Gone { object: departing.pod.clone() };
     step.timeout_seconds = STOP_TIMEOUT_SECONDS_MIN;
     let stateful_set_gone = Expect::Gone { object: shrinking.desired.stateful_set.clone() };
@@ -101,13 +99,11 @@ fn delete_pod(
 
 /// Deletes the StatefulSets and Services of removed pools, after their members and PVCs.
 pub fn delete_pools(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    let all = input.desired.clusters.iter();
-    for (name, cluster) in
-        all.filter(|(name, cluster)| !retired_pools::is_deferred(input, name, cluster))
-    {
-        let pools = retired_pools::pools(input, name, cluster);
+    let all = input.model.clusters.iter();
+    for cluster in all.filter(|cluster| !retired_pools::is_deferred(input, cluster)) {
+        let pools = retired_pools::pools(input, cluster);
         for pool in pools.iter().filter(|pool| retired_pools::exists(input, &pool.stateful_set)) {
-            let address = input.stack.pool_address(name, &pool.name).to_string();
+            let address = input.stack.pool_address(cluster.name, &pool.name).to_string();
             let set = pool.stateful_set.to_string();
             if !plan.findings.refusals.iter().any(|it| it.address == address || it.address == set) {
                 delete_set_and_service(input, plan, pool);
@@ -130,7 +126,7 @@ fn delete_set_and_service(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &De
     let member_steps = plan.steps.all().filter(|(_, step)| affects_pool(step));
     let mut after: BTreeSet<StepId> = member_steps.map(|(id, _)| id.clone()).collect();
     if let Some(live) = input.observed.objects.get(set) {
-        let mut step = deletion(plan, (set, live), POOL_UNDECLARED, after);
+        let mut step = deletion(plan, set, live, POOL_UNDECLARED, after);
         step.until = Until::PodsGone { object: set.clone() };
         step.timeout_seconds = pool.ready_within_seconds;
         step.action = Action::DeleteEmptySet { object: set.clone(), uid: live.uid().to_owned() };
@@ -142,7 +138,7 @@ fn delete_set_and_service(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &De
     let is_ours =
         |it: &&LiveObject| ownership::is_managed(input.stack, input.observed, &service, it);
     if let Some(live) = input.observed.objects.get(&service).filter(is_ours) {
-        let step = deletion(plan, (&service, live), POOL_UNDECLARED, after);
+        let step = deletion(plan, &service, live, POOL_UNDECLARED, after);
         plan.add_step(delete_id(&service), Step { timeout_seconds: API_TIMEOUT_SECONDS, ..step });
     }
 }

@@ -12,7 +12,6 @@ use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::wording::count;
 use tsinfra_model::world::Preview;
 
-use crate::desired::DesiredCluster;
 use crate::planner::draft::{PlanDraft, update_id};
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartingMember;
@@ -28,12 +27,12 @@ use crate::planner::steps::{repairs, stateful_set, waits};
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (cluster, shrinking): (&DesiredCluster, &ShrinkingPool<'_>),
+    shrinking: &ShrinkingPool<'_>,
     change: &Change,
     after: &BTreeSet<StepId>,
     can_empty: bool,
 ) {
-    let (name, pool) = (&shrinking.cluster.name, shrinking.desired);
+    let (name, pool) = (shrinking.cluster.name, shrinking.desired);
     let Some(live) = shrinking.live else { return };
     let restart =
         change.fields.iter().any(|field| restarts_members(input, &pool.stateful_set, field));
@@ -50,34 +49,29 @@ pub fn steps(
             ),
         );
     }
-    remove_one_at_a_time(
-        input,
-        plan,
-        shrinking,
-        (&cluster.database, after, can_empty),
-        |plan, departing, after| {
-            let scale_step = shrink(input, plan, (shrinking, live), change, departing, after);
-            let after =
-                drain::force_delete(input, plan, shrinking, departing.1, [scale_step].into());
-            let is_last = departing.0 == pool.replicas();
-            if is_last && removal::pod_to_force_delete(input, departing.1).is_some() {
-                let because = "the remaining members must be ready";
-                return [waits::wait_rolled_out(plan, pool, departing.0, because, after)].into();
-            }
-            after
-        },
-    );
+    remove_one_at_a_time(input, plan, shrinking, after, can_empty, |plan, departing, after| {
+        let scale_step = shrink(input, plan, shrinking, live, change, departing, after);
+        let after = drain::force_delete(input, plan, shrinking, departing, [scale_step].into());
+        let is_last = departing.ordinal == pool.replicas();
+        if is_last && removal::pod_to_force_delete(input, departing).is_some() {
+            let because = "the remaining members must be ready";
+            return [waits::wait_rolled_out(plan, pool, departing.ordinal, because, after)].into();
+        }
+        after
+    });
 }
 
 /// Adds a step that lowers a StatefulSet's replica count by one to stop a decommissioned member.
 fn shrink(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (shrinking, live): (&ShrinkingPool<'_>, &LiveObject),
+    shrinking: &ShrinkingPool<'_>,
+    live: &LiveObject,
     change: &Change,
-    (ordinal, departing): (u32, &DepartingMember),
+    departing: &DepartingMember,
     after: BTreeSet<StepId>,
 ) -> StepId {
+    let ordinal = departing.ordinal;
     let (set, is_last) = (&shrinking.desired.stateful_set, ordinal == shrinking.desired.replicas());
     let manifest =
         input.desired.objects.get(set).map(|object| with_replicas(&object.manifest, ordinal));
@@ -99,7 +93,7 @@ fn shrink(
     let repair = repairs::of_update(input, plan, set, &manifest);
     let action = Action::Update { object: set.clone(), uid, digest, manifest, force };
     let title = format!("scale {set} down to {members} (stops {})", departing.pod.name);
-    let until = shrinking.scale_down_condition(input, (ordinal, departing), true);
+    let until = shrinking.scale_down_condition(input, departing, true);
     let timeout = durations::ready_seconds(shrinking.desired);
     let step = Step {
         expects,
@@ -108,7 +102,7 @@ fn shrink(
         ..Step::immediate(action, title, &change.reason, after, timeout)
     };
     if is_last {
-        stateful_set::add_step(input, plan, (set, update_id(set)), step)
+        stateful_set::add_step(input, plan, set, update_id(set), step)
     } else {
         plan.add_step(StepName::Shrink(set, ordinal), step)
     }

@@ -4,6 +4,7 @@
 //! The order is: the StorageClass (if the stack now allows expansion), all PVCs in parallel, then the StatefulSet. No extra state
 //! is needed: a StatefulSet or PVC with the old size shows that the expansion is incomplete.
 
+use crate::planner::model::pool::PoolModel;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
@@ -11,7 +12,6 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 use tsinfra_model::stack::Repair;
 
-use crate::desired::DesiredPool;
 use crate::planner::draft::{PlanDraft, after_reconcile};
 use crate::planner::facts::storage::expansion::{
     ClaimExpansion, {self},
@@ -29,7 +29,7 @@ const EXPAND_SECONDS: u64 = 3600;
 pub fn add_expansion_steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    pool: &DesiredPool,
+    pool: &PoolModel<'_>,
     after: &BTreeSet<StepId>,
 ) -> Vec<StepId> {
     let mut first = Vec::new();

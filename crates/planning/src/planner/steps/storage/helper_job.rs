@@ -50,7 +50,7 @@ impl HelperJob<'_> {
         let leftover = input.observed.objects.get(job);
         let absent = match leftover.filter(|live| is_owned_job(input, job, live)) {
             Some(live) if live.is_terminating() || job::has_condition(&live.value, "Failed") => {
-                let step = remove((job, live), "it failed or is terminating", BTreeSet::new());
+                let step = remove(job, live, "it failed or is terminating", BTreeSet::new());
                 after.insert(plan.add_step(StepName::DeleteFailedJob(job), step));
                 Expect::Gone { object: job.clone() }
             }
@@ -62,7 +62,7 @@ impl HelperJob<'_> {
                 };
                 let done = step.map(|step| plan.add_step(StepName::JobCompleted(job), step));
                 let step =
-                    remove((job, live), "an earlier run created it", done.into_iter().collect());
+                    remove(job, live, "an earlier run created it", done.into_iter().collect());
                 return plan.add_step(delete_id(job), step);
             }
             None => Expect::Absent { object: job.clone() },
@@ -109,7 +109,11 @@ pub fn delete_leftovers(
     let jobs = input.observed.of_kind(Kind::Job);
     let stale = jobs.filter(|(job, live)| is_owned_job(input, job, live) && !wanted.contains(job));
     let because = "it is left over from an earlier run";
-    stale.map(|it| plan.add_step(delete_id(it.0), remove(it, because, BTreeSet::new()))).collect()
+    stale
+        .map(|(job, live)| {
+            plan.add_step(delete_id(job), remove(job, live, because, BTreeSet::new()))
+        })
+        .collect()
 }
 
 fn is_owned_job(input: &PlanInput<'_>, job: &ObjectKey, live: &LiveObject) -> bool {
@@ -118,8 +122,8 @@ fn is_owned_job(input: &PlanInput<'_>, job: &ObjectKey, live: &LiveObject) -> bo
 }
 
 /// The step that deletes an existing Job by UID.
-fn remove((job, live): (&ObjectKey, &LiveObject), because: &str, after: BTreeSet<StepId>) -> Step {
+fn remove(job: &ObjectKey, live: &LiveObject, because: &str, after: BTreeSet<StepId>) -> Step {
     let title = format!("delete {job} ({because})");
     let until = Until::PodsGone { object: job.clone() };
-    Step { title, until, timeout_seconds: STOP_SECONDS, ..delete_step((job, live), because, after) }
+    Step { title, until, timeout_seconds: STOP_SECONDS, ..delete_step(job, live, because, after) }
 }

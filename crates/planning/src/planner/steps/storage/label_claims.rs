@@ -1,6 +1,8 @@
 //! Annotates PVCs with their database and member IDs. The IDs identify a PVC's owner if the database does not respond, or lists a
 //! different member under that name (rule 7).
 
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeMap;
 
 use tsinfra_model::k8s::object::ANNOTATION_DATABASE;
@@ -10,7 +12,6 @@ use tsinfra_model::plan::identity::{
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 use tsinfra_model::wording::count;
 
-use crate::desired::{DesiredCluster, DesiredPool, members};
 use crate::planner::draft::{PlanDraft, join_id};
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::dead_member;
@@ -22,13 +23,13 @@ use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 /// Adds a step per pool that annotates its PVCs with database and member IDs. If the plan does not wait for a pool to join (such
 /// as ConfigNodes before the database responds), the last pool that joins annotates those PVCs too.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    for (name, cluster) in &input.desired.clusters {
-        let joins = |pool: &&DesiredPool| plan.steps.contains(&join_id(name, &pool.name));
+    for cluster in &input.model.clusters {
+        let joins = |pool: &&PoolModel<'_>| plan.steps.contains(&join_id(cluster.name, &pool.name));
         let last = cluster.pools.iter().rfind(joins);
-        let mut by_pool: BTreeMap<&str, (&DesiredPool, ClaimOwners)> = BTreeMap::new();
+        let mut by_pool: BTreeMap<&str, (&PoolModel<'_>, ClaimOwners)> = BTreeMap::new();
         for pool in &cluster.pools {
             let step_pool = if joins(&pool) { pool } else { last.unwrap_or(pool) };
-            let claims = unidentified_claims(input, name, pool, last.is_some());
+            let claims = unidentified_claims(input, pool, last.is_some());
             by_pool
                 .entry(&step_pool.name)
                 .or_insert_with(|| (step_pool, ClaimOwners::new()))
@@ -39,31 +40,30 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             step(
                 input,
                 plan,
-                (name, cluster, pool),
+                cluster,
+                pool,
                 claims,
-                join_id(name, &pool.name).if_planned(),
+                join_id(cluster.name, &pool.name).if_planned(),
             );
         }
     }
 }
 
-fn all_claims(input: &PlanInput<'_>, pool: &DesiredPool) -> ClaimOwners {
-    let claims = |ordinal| {
-        let address = members::address(input.stack, &pool.stateful_set.name, ordinal);
-        pool.claims_of(ordinal).map(move |claim| (claim, address.clone()))
-    };
-    (0..pool.replicas()).flat_map(claims).collect()
+fn all_claims(pool: &PoolModel<'_>) -> ClaimOwners {
+    let claims = pool.members.iter().flat_map(|member| {
+        member.storage.iter().map(|volume| (volume.key.clone(), member.address.clone()))
+    });
+    claims.collect()
 }
 
 /// The PVCs that lack their database and member ID annotations. `include_future` adds PVCs that do not exist yet.
 fn unidentified_claims(
     input: &PlanInput<'_>,
-    name: &str,
-    pool: &DesiredPool,
+    pool: &PoolModel<'_>,
     include_future: bool,
 ) -> ClaimOwners {
-    let topology = input.observed.topology(name);
-    let mut claims = all_claims(input, pool);
+    let topology = pool.topology;
+    let mut claims = all_claims(pool);
     claims.retain(|claim, address| {
         let Some(live) = input.observed.objects.get(claim) else { return include_future };
         if dead_member::is_force_removed(input, claim) {
@@ -88,12 +88,12 @@ fn unidentified_claims(
 pub fn step(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster, pool): (&str, &DesiredCluster, &DesiredPool),
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
     claims: ClaimOwners,
     joined: StepId,
 ) {
-    let display_name = input.stack.cluster_address(name);
-    let display_name = display_name.name();
+    let display_name = cluster.address.name();
     let title = match claims.len() {
         1 => format!("annotate 1 PVC of cluster `{display_name}` with its database and member IDs"),
         many => {
@@ -108,7 +108,9 @@ pub fn step(
         stack: input.stack.name.clone(),
         database: cluster.database.clone(),
         // Use the observed ID, because the inventory may refer to a deleted cluster.
-        cluster_id: database::reported_id(input.observed, name).unwrap_or_default().to_owned(),
+        cluster_id: database::reported_id(input.observed, cluster.name)
+            .unwrap_or_default()
+            .to_owned(),
         claims,
     };
     let because =

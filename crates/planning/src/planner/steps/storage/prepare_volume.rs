@@ -58,7 +58,7 @@ pub fn steps(
     }
     if let Some(first) = volumes.values().next() {
         let tier = labels::tier_of(&first.manifest).unwrap_or_default();
-        check_pod_security(input, plan, tier, (volumes.len(), "prepare"), || {
+        check_pod_security(input, plan, tier, volumes.len(), "prepare", || {
             format!(
                 "remove `prepare` and create the directories manually: {}",
                 manual_commands(volumes.values())
@@ -76,13 +76,15 @@ fn preparation_job<'a>(input: &PlanInput<'_>, preparation: &'a PreparationJob) -
     };
     let tier = labels::tier_of(manifest).unwrap_or_default();
     let because = format!("`{}` sets prepare = \"{setting}\"", input.stack.tier_address(tier));
-    directory_job((job, manifest), (verb, directory), because)
+    directory_job(job, manifest, verb, directory, because)
 }
 
 /// A Job that starts at once and works in a directory of a node. `verb` names the work in step titles.
 pub fn directory_job<'a>(
-    (job, manifest): (&'a ObjectKey, &'a Value),
-    (verb, NodeDirectory { node, path }): (&str, &NodeDirectory),
+    job: &'a ObjectKey,
+    manifest: &'a Value,
+    verb: &str,
+    NodeDirectory { node, path }: &NodeDirectory,
     because: String,
 ) -> HelperJob<'a> {
     HelperJob {
@@ -124,7 +126,8 @@ pub fn check_pod_security(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     tier: &str,
-    (jobs, operation): (usize, &str),
+    jobs: usize,
+    operation: &str,
     manual_fix: impl FnOnce() -> String,
 ) {
     let name = &input.stack.namespace;

@@ -58,8 +58,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     }
     let wanted = input.desired.objects.get(&namespace);
     if let Some(object) = wanted.filter(|_| live_namespace.is_none() && !plan.changes.is_empty()) {
-        let what = (&namespace, object.manifest.clone(), object.summary.clone());
-        create(plan, what, DEFAULT_CREATE_REASON, BTreeSet::new());
+        let (manifest, summary) = (object.manifest.clone(), object.summary.clone());
+        create(plan, &namespace, manifest, summary, DEFAULT_CREATE_REASON, BTreeSet::new());
     }
     plan.inventory = Some(inventory);
     true
@@ -92,7 +92,7 @@ fn rebind(input: &PlanInput<'_>, plan: &mut PlanDraft, volume: &StrandedVolume<'
         after = [plan.add_step(StepName::Reserve(claim), Step { expects, ..step })].into();
     }
     let summary = format!("on volume {}", key.name);
-    create(plan, (claim, manifest, summary), "its volume still holds the member's data", after);
+    create(plan, claim, manifest, summary, "its volume still holds the member's data", after);
 }
 
 /// Returns the PVC that the StatefulSet would create, but tied to the volume so that no new volume is provisioned.
@@ -123,7 +123,9 @@ fn claim_manifest(input: &PlanInput<'_>, volume: &StrandedVolume<'_>) -> Option<
 
 fn create(
     plan: &mut PlanDraft,
-    (key, manifest, summary): (&ObjectKey, Value, String),
+    key: &ObjectKey,
+    manifest: Value,
+    summary: String,
     because: &str,
     after: BTreeSet<StepId>,
 ) {

@@ -49,8 +49,9 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a Object
         let is_in_tier =
             |(_, claim): &&KeyedObject<'_>| claim.label(LABEL_TIER) == Some(&tier.name);
         let claims = by_class.get(class.name.as_str()).into_iter().flatten().filter(is_in_tier);
-        let patched: Vec<_> =
-            claims.filter_map(|it| Some((it.0, patch_volume(input, plan, tier, *it)?))).collect();
+        let patched: Vec<_> = claims
+            .filter_map(|&(key, claim)| Some((key, patch_volume(input, plan, tier, key, claim)?)))
+            .collect();
         if is_recreated {
             recreated.insert(class.clone(), patched.iter().map(|(_, id)| id.clone()).collect());
         }
@@ -78,7 +79,8 @@ fn patch_volume(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     tier: &Tier,
-    (key, claim): KeyedObject<'_>,
+    key: &ObjectKey,
+    claim: &LiveObject,
 ) -> Option<StepId> {
     let (volume, live) = claims::volume_of(input, claim)?;
     let (from, to) = (live.as_volume().reclaim_policy()?, policy(tier.reclaim));
@@ -141,7 +143,7 @@ fn recreate_class(
     let because = "the reclaim policy of a StorageClass is immutable";
     let title = format!("delete {class} (its volumes are kept)");
     let until = Until::Gone { object: class.clone() };
-    let step = Step { title, until, ..delete_step((class, live), because, after) };
+    let step = Step { title, until, ..delete_step(class, live, because, after) };
     plan.add_step(delete_id(class), Step { timeout_seconds: API_TIMEOUT_SECONDS, ..step });
     let action = Action::Create { object: class.clone(), manifest: wanted.manifest.clone() };
     let title = format!("re-create {class} with the new reclaim policy");

@@ -25,7 +25,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> BTreeSet<ObjectKey>
     let jobs: BTreeSet<ObjectKey> =
         volumes.iter().filter_map(|(volume, tier)| recycle(input, plan, volume, tier)).collect();
     if let Some((_, tier)) = volumes.first() {
-        check_pod_security(input, plan, &tier.name, (jobs.len(), "wipe"), || {
+        check_pod_security(input, plan, &tier.name, jobs.len(), "wipe", || {
             let volumes: Vec<&ObjectKey> = volumes.iter().map(|(volume, _)| *volume).collect();
             released_volumes::manual_help(input, &volumes)
         });
@@ -55,10 +55,10 @@ fn recycle(
         expects: vec![belongs.clone(), claim_gone.clone()],
         risk: Risk::Deletes,
         bytes: size.parse::<Quantity>().map_or(0, |size| size.bytes()),
-        ..directory_job((&job, &job_manifest), ("wipe", &directory), because.clone())
+        ..directory_job(&job, &job_manifest, "wipe", &directory, because.clone())
     };
     let wiped = helper.steps(input, plan);
-    let mut deletion = delete_step((key, live), &because, [wiped].into());
+    let mut deletion = delete_step(key, live, &because, [wiped].into());
     deletion.expects.extend([belongs, claim_gone]);
     let deleted = [plan.add_step(delete_id(key), deletion)].into();
     let (action, title) =

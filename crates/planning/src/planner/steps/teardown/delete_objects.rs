@@ -50,10 +50,10 @@ pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         })
         .collect();
     delete_storage::steps(input, plan, &leftovers, STACK_DESTROYED);
-    for object in
+    for (key, live) in
         ownership::owned(input).filter(|(key, _)| key.kind.info().phase == KindPhase::Automation)
     {
-        delete(plan, object, STACK_DESTROYED, BTreeSet::new());
+        delete(plan, key, live, STACK_DESTROYED, BTreeSet::new());
     }
 }
 
@@ -68,7 +68,7 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             .observed
             .objects
             .get(key)
-            .is_some_and(|it| certificates::is_served(input, (key, it))),
+            .is_some_and(|it| certificates::is_served(input, key, it)),
         _ => false,
     };
     let undeclared: Vec<(&ObjectKey, &LiveObject)> = ownership::owned(input)
@@ -98,7 +98,7 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             Kind::StatefulSet => {}
             Kind::Service if retired_pools::is_retired_pool_service(input, key) => {}
             _ => {
-                let step = deletion(plan, (key, live), because, BTreeSet::new());
+                let step = deletion(plan, key, live, because, BTreeSet::new());
                 plan.add_step(
                     delete_id(key),
                     Step { timeout_seconds: API_TIMEOUT_SECONDS, ..step },
@@ -130,7 +130,7 @@ fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, be
     for (key, live) in &sets {
         let after = if members::is_control(live) { data.clone() } else { BTreeSet::new() };
         let until = Until::PodsGone { object: (*key).clone() };
-        let step = Step { until, ..deletion(plan, (key, live), because, after) };
+        let step = Step { until, ..deletion(plan, key, live, because, after) };
         plan.add_step(
             delete_id(key),
             Step { timeout_seconds: durations::stop_seconds(live), ..step },
@@ -140,8 +140,8 @@ fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, be
     stopped.extend(orphans.keys().map(stopped_id));
     let supporting =
         of_cluster.iter().filter(|(key, _)| key.kind.info().phase == KindPhase::Support);
-    for object in supporting.filter(|(_, live)| !delete_password::is_password(live)) {
-        delete(plan, *object, because, stopped.clone());
+    for (key, live) in supporting.filter(|(_, live)| !delete_password::is_password(live)) {
+        delete(plan, key, live, because, stopped.clone());
     }
     purge_data::delete_claims(input, plan, &of_cluster, &stopped);
     delete_password::steps(input, plan, &of_cluster, because, &stopped);
@@ -182,7 +182,7 @@ fn delete_pods(
     let mut deleted: BTreeSet<StepId> = BTreeSet::new();
     for (key, pod) in orphans::for_stateful_set(input, set) {
         let until = Until::Gone { object: key.clone() };
-        let step = deletion(plan, (key, pod), because, after.clone());
+        let step = deletion(plan, key, pod, because, after.clone());
         let step = Step { until, timeout_seconds: STOP_TIMEOUT_SECONDS_MIN, ..step };
         deleted.insert(plan.add_step(delete_id(key), step));
     }

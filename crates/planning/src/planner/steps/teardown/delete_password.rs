@@ -48,7 +48,7 @@ pub fn steps(
                 .into_iter()
                 .map(|claim| delete_id(claim).if_planned())
                 .chain(stopped.clone());
-            delete(plan, (key, live), because, after.collect());
+            delete(plan, key, live, because, after.collect());
         }
     }
 }

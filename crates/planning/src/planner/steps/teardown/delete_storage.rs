@@ -45,7 +45,7 @@ pub fn steps(
             };
             keep(plan, key, live, &format!("its tier's reclaim policy is Retain, and {why}"));
         } else {
-            delete(plan, (key, live), because, [StepName::Users(class).into()].into());
+            delete(plan, key, live, because, [StepName::Users(class).into()].into());
             classes.insert(class);
         }
     }

@@ -101,14 +101,13 @@ pub fn delete_departed_claim(
         (DeletionEffect::Kept(why), Some((volume, live))) => {
             keep(plan, volume, live, &format!("{why}, even for decommissioned members"));
         }
-        (DeletionEffect::Purged(volume, volume_live), _) => {
+        (DeletionEffect::Purged(..), _) => {
             // The volume must not change before its member is decommissioned.
-            let start = (after.clone(), expects.as_slice());
-            after.extend(retain_volume(input, plan, (claim, live), (volume, volume_live), start));
+            after.extend(retain_volume(input, plan, claim, live, after.clone(), &expects));
         }
         _ => {}
     }
-    let mut step = deletion(plan, (claim, live), DECOMMISSIONED, after);
+    let mut step = deletion(plan, claim, live, DECOMMISSIONED, after);
     if let (DeletionEffect::Kept(_), Some((volume, _))) | (&DeletionEffect::Purged(volume, _), _) =
         (&fate, volume)
     {
@@ -180,13 +179,12 @@ pub fn delete_claims(
                     keep(plan, volume, live, &format!("{why}, and the volume is bound to a PVC"));
                 }
             }
-            DeletionEffect::NoData => delete(plan, (key, live), NO_VOLUME, stopped.clone()),
+            DeletionEffect::NoData => delete(plan, key, live, NO_VOLUME, stopped.clone()),
             DeletionEffect::Purged(volume, volume_live) => {
                 let mut after = stopped.clone();
-                let start = (BTreeSet::new(), &[][..]);
-                after.extend(retain_volume(input, plan, (key, live), (volume, volume_live), start));
+                after.extend(retain_volume(input, plan, key, live, BTreeSet::new(), &[]));
                 let until = Until::Released { claim: (*key).clone(), volume: volume.clone() };
-                let step = deletion(plan, (key, live), DELETED, after);
+                let step = deletion(plan, key, live, DELETED, after);
                 plan.add_step(delete_id(key), Step { until, ..step });
                 purges.push(Purge::new((*key).clone(), live.uid(), volume, volume_live));
             }

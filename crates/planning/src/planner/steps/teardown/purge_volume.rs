@@ -20,10 +20,12 @@ pub const DELETED: &str = "its tier's reclaim policy is Delete";
 pub fn retain_volume(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (claim, claim_live): (&ObjectKey, &LiveObject),
-    (volume, live): (&ObjectKey, &LiveObject),
-    (after, preconditions): (BTreeSet<StepId>, &[Expect]),
+    claim: &ObjectKey,
+    claim_live: &LiveObject,
+    after: BTreeSet<StepId>,
+    preconditions: &[Expect],
 ) -> Option<StepId> {
+    let (volume, live) = claims::volume_of(input, claim_live)?;
     if is_held(&live.value, claim_live.uid()) {
         return None;
     }

@@ -57,7 +57,8 @@ pub fn expect_same(key: &ObjectKey, live: &LiveObject) -> Expect {
 }
 
 pub fn delete_step(
-    (key, live): (&ObjectKey, &LiveObject),
+    key: &ObjectKey,
+    live: &LiveObject,
     because: &str,
     after: BTreeSet<StepId>,
 ) -> Step {
@@ -70,19 +71,21 @@ pub fn delete_step(
 /// Adds the change and the step that delete an object.
 pub fn delete(
     plan: &mut PlanDraft,
-    object: (&ObjectKey, &LiveObject),
+    key: &ObjectKey,
+    live: &LiveObject,
     because: &str,
     after: BTreeSet<StepId>,
 ) {
-    let step = deletion(plan, object, because, after);
-    plan.add_step(delete_id(object.0), step);
+    let step = deletion(plan, key, live, because, after);
+    plan.add_step(delete_id(key), step);
 }
 
 /// Records the deletion of an object as a change. Returns the step, for the caller to complete and add.
 #[must_use]
 pub fn deletion(
     plan: &mut PlanDraft,
-    (key, live): (&ObjectKey, &LiveObject),
+    key: &ObjectKey,
+    live: &LiveObject,
     because: &str,
     after: BTreeSet<StepId>,
 ) -> Step {
@@ -92,7 +95,7 @@ pub fn deletion(
         summary: describe(key, live),
         fields: Vec::new(),
     };
-    let step = delete_step((key, live), because, after);
+    let step = delete_step(key, live, because, after);
     plan.changes.insert(key.clone(), change);
     // An interrupted run has deleted it already, so it can disappear at any moment.
     if key.kind == Kind::PersistentVolume && live.is_terminating() {
@@ -111,7 +114,8 @@ pub fn deletion(
 /// `decommissioned`, the precondition that the member has left the database.
 pub fn force_delete_pod(
     plan: &mut PlanDraft,
-    (pod, live): (&ObjectKey, &LiveObject),
+    pod: &ObjectKey,
+    live: &LiveObject,
     because: &str,
     decommissioned: Expect,
     after: BTreeSet<StepId>,

@@ -26,7 +26,7 @@ pub(super) fn check(
 ) -> Findings {
     let mut found = Findings::default();
     let key = input.stack.stateful_set(&cluster.name, &pool.name);
-    if let Err(Unsupported { reason, help }) = compare(input, (cluster, pool), &key, has_begun) {
+    if let Err(Unsupported { reason, help }) = compare(input, cluster, pool, &key, has_begun) {
         found.block(&key, Rule::Import, reason, help);
     } else if let Some(Preview::Rejected(why)) =
         input.previews.get(&dry_run_key(&key)).map(|it| &it.result)
@@ -43,7 +43,8 @@ pub(super) fn check(
 
 fn compare(
     input: &PlanInput<'_>,
-    (cluster, pool): (&Cluster, &Pool),
+    cluster: &Cluster,
+    pool: &Pool,
     key: &ObjectKey,
     has_begun: bool,
 ) -> Result<(), Unsupported> {

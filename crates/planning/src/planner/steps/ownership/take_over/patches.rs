@@ -24,6 +24,13 @@ use crate::desired::labels;
 use crate::planner::input::PlanInput;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
+/// A merge patch, with the title and reason of its step.
+struct ObjectPatch {
+    body: Value,
+    title: String,
+    because: &'static str,
+}
+
 impl Takeover<'_, '_> {
     /// Takes over all objects except the pods. Returns the steps.
     pub(super) fn disarm_owners(&mut self) -> BTreeSet<StepId> {
@@ -34,16 +41,16 @@ impl Takeover<'_, '_> {
             PreviousOwner::of(live).iter().any(|it| matches!(it, PreviousOwner::Operator { .. }))
         };
         for (key, live) in objects.iter().filter(|(_, live)| is_owned(live)) {
-            let texts = (
-                format!("remove the owner references of {key}"),
-                "deleting the operator's resource would delete the object",
-            );
-            let patch = json!({ "metadata": { "ownerReferences": null } });
+            let patch = ObjectPatch {
+                body: json!({ "metadata": { "ownerReferences": null } }),
+                title: format!("remove the owner references of {key}"),
+                because: "deleting the operator's resource would delete the object",
+            };
             after.extend(self.patch(
                 StepName::Disarm(key).into(),
-                (key, live),
+                key,
+                live,
                 patch,
-                texts,
                 &BTreeSet::new(),
             ));
         }
@@ -51,17 +58,12 @@ impl Takeover<'_, '_> {
         let previous: BTreeSet<PreviousOwner> =
             objects.iter().flat_map(|(_, live)| PreviousOwner::of(live)).collect();
         for (key, live) in previous.iter().flat_map(|it| it.records(observed)) {
-            let texts = (
-                format!("hide {key} from Helm, and keep its content"),
-                "`helm uninstall` would delete the database",
-            );
-            after.extend(self.patch(
-                StepName::Disarm(key).into(),
-                (key, live),
-                owners::hide_record(),
-                texts,
-                &released,
-            ));
+            let patch = ObjectPatch {
+                body: owners::hide_record(),
+                title: format!("hide {key} from Helm, and keep its content"),
+                because: "`helm uninstall` would delete the database",
+            };
+            after.extend(self.patch(StepName::Disarm(key).into(), key, live, patch, &released));
         }
         // Helm's annotations lead to its records, so they stay until the records are hidden.
         let disarmed = after.clone();
@@ -77,9 +79,9 @@ impl Takeover<'_, '_> {
             self.inventory.items.insert(key.clone(), item);
             if let Some(id) = self.patch(
                 StepName::Relabel(key).into(),
-                (key, live),
-                patch,
-                (format!("take over {key}"), because),
+                key,
+                live,
+                ObjectPatch { body: patch, title: format!("take over {key}"), because },
                 &disarmed,
             ) {
                 after.insert(id);
@@ -139,9 +141,13 @@ impl Takeover<'_, '_> {
             }
             self.patch(
                 StepName::Relabel(key).into(),
-                (key, pod),
-                patch,
-                (format!("label {key}"), "tsinfra finds members by their labels"),
+                key,
+                pod,
+                ObjectPatch {
+                    body: patch,
+                    title: format!("label {key}"),
+                    because: "tsinfra finds members by their labels",
+                },
                 after,
             )
         };
@@ -152,11 +158,12 @@ impl Takeover<'_, '_> {
     fn patch(
         &mut self,
         id: StepId,
-        (key, live): (&ObjectKey, &LiveObject),
-        patch: Value,
-        (title, because): (String, &str),
+        key: &ObjectKey,
+        live: &LiveObject,
+        patch: ObjectPatch,
         after: &BTreeSet<StepId>,
     ) -> Option<StepId> {
+        let ObjectPatch { body: patch, title, because } = patch;
         changes(&patch, &live.value).then(|| {
             let action =
                 Action::TakeOver { object: key.clone(), uid: live.uid().to_owned(), patch };
