@@ -2,10 +2,10 @@
 
 pub mod timeouts;
 pub mod refusal;
-pub mod findings;
 pub mod model;
 mod model_queries;
 pub mod input;
+pub mod findings;
 pub mod draft_steps;
 pub mod draft;
 pub mod facts;

@@ -1,5 +1,6 @@
 //! The result of a planner check: refusals, notes and suggested fixes, but never steps.
 
+use crate::planner::input::PlanInput;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::ObjectKey;
@@ -34,7 +35,44 @@ pub struct Findings {
     pub drift: Vec<Drift>,
 }
 
+/// The result of a check that also computes a value.
+#[must_use]
+pub struct Checked<T> {
+    /// `None` if the check refused, or found nothing to do.
+    pub value: Option<T>,
+    pub findings: Findings,
+}
+
 impl Findings {
+    /// The findings of a check that has one refusal and nothing else.
+    pub fn blocked(
+        address: impl ToString,
+        rule: Rule,
+        reason: impl Into<String>,
+        help: impl Into<String>,
+    ) -> Self {
+        let mut found = Self::default();
+        found.block(address, rule, reason, help);
+        found
+    }
+
+    /// Ends a check with its value, or else with a refusal.
+    pub fn conclude<T>(
+        mut self,
+        address: impl ToString,
+        rule: Rule,
+        result: Result<T, RefusalDraft>,
+    ) -> Checked<T> {
+        let value = result.map_err(|refusal| self.refuse(address, rule, refusal)).ok();
+        Checked { value, findings: self }
+    }
+
+    /// Appends the findings of a later check, and returns that check's value.
+    pub fn merge_checked<T>(&mut self, later: Checked<T>) -> Option<T> {
+        self.merge(later.findings);
+        later.value
+    }
+
     pub fn block(
         &mut self,
         address: impl ToString,
@@ -54,6 +92,30 @@ impl Findings {
         }
         let address = address.to_string();
         self.refusals.insert(Refusal { address, rule, reason, help, consents });
+    }
+
+    /// Returns true if the user has given `consent`, and then records that the plan uses it.
+    pub fn use_consent(&mut self, input: &PlanInput<'_>, consent: &str) -> bool {
+        let is_given = input.has_consent(consent);
+        self.used_consents.extend(is_given.then(|| consent.to_owned()));
+        is_given
+    }
+
+    /// Like [`Self::use_consent`], but without the consent also adds `refusal`, which then offers it.
+    pub fn require_consent(
+        &mut self,
+        input: &PlanInput<'_>,
+        consent: &str,
+        address: impl ToString,
+        rule: Rule,
+        mut refusal: RefusalDraft,
+    ) -> bool {
+        let is_given = self.use_consent(input, consent);
+        if !is_given {
+            refusal.consents.insert(0, consent.to_owned());
+            self.refuse(address, rule, refusal);
+        }
+        is_given
     }
 
     /// Adds a note, unless it is a duplicate.

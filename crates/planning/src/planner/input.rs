@@ -48,8 +48,13 @@ impl PlanInput<'_> {
         pods
     }
 
+    /// True if the user passed `--consent` with this address.
+    pub fn has_consent(&self, address: impl ToString) -> bool {
+        self.consents.contains(&address.to_string())
+    }
+
     pub fn is_declared_lost(&self, pod: &ObjectKey) -> bool {
-        self.operation.replaced_pod() == Some(pod) || self.consents.contains(&pod.to_string())
+        self.operation.replaced_pod() == Some(pod) || self.has_consent(pod)
     }
 }
 

@@ -1,9 +1,9 @@
 //! Orders the operations of `tsinfra stop`, `start` and `vacate`.
 
+use crate::planner::rules::maintenance::relocation::refuse_immovable;
 use std::collections::BTreeSet;
 
 use tsinfra_model::plan::operation::Maintenance;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::StepId;
 use tsinfra_model::wording::summarize_names;
 
@@ -87,17 +87,7 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 
     // An empty plan reports the node as vacated.
     if !all.is_empty() && plan.steps.all().len() == 0 && !plan.findings.is_refused() {
-        let names: Vec<&str> = all.iter().map(|it| it.member.key.name.as_str()).collect();
-        let reason = format!(
-            "these members are on the node, but cannot move now: {}",
-            summarize_names(&names)
-        );
-        plan.findings.block(
-            node.name,
-            Rule::Vacate,
-            reason,
-            "run `tsinfra status STACK` for the next step",
-        );
+        plan.findings.merge(refuse_immovable(node, &all));
     }
 }
 

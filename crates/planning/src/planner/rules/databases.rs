@@ -14,3 +14,5 @@ pub mod database;
 pub mod database_consents;
 pub mod releases;
 pub mod replication;
+
+pub mod backups;

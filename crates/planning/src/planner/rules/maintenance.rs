@@ -4,3 +4,5 @@ pub mod shutdown;
 pub mod stopped_clusters;
 pub mod vacated;
 pub mod vacating;
+
+pub mod relocation;

@@ -13,3 +13,5 @@ pub mod missing_volumes;
 pub mod kept_data;
 pub mod interrupted_destroy;
 pub mod stranded;
+
+pub mod reclaim;

@@ -1,5 +1,6 @@
 //! The remaining work to replace a member that the user has declared lost.
 
+use crate::planner::facts::objects::nodes::is_lost_with_node;
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology, Unsupported};
@@ -285,4 +286,18 @@ pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: 
     let lost = || DeadMember::from_pod(input, names::pod(set, ordinal));
     input.model.pool(set).filter(only_grows).is_some()
         && lost().is_some_and(|it| it.has_new_volumes(input))
+}
+
+/// The addresses of a pool's members whose nodes are down, or that wait for their replacement on empty volumes.
+pub fn lost_members<'a>(
+    input: &'a PlanInput<'_>,
+    pool: &'a PoolModel<'a>,
+) -> impl Iterator<Item = &'a String> {
+    let is_lost = |address: &&String| {
+        names::ordinal_of(address).is_some_and(|it| {
+            is_lost_with_node(input, pool, it)
+                || is_skipped_by_scale_out(input, &pool.stateful_set, it)
+        })
+    };
+    pool.addresses.iter().filter(is_lost)
 }

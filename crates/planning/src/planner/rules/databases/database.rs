@@ -1,7 +1,11 @@
 //! Defers database changes that cannot be made now, and warns about a database's configuration.
 
+use crate::planner::findings::Checked;
 use crate::planner::model::cluster::ClusterModel;
+use crate::planner::rules::databases::secret_settings;
+use db_engine::engine::Unsupported;
 use std::collections::BTreeSet;
+use tsinfra_model::plan::rule::Rule;
 
 use db_engine::cluster::ClusterSpec;
 use db_engine::database_change::{DatabaseChange, DatabaseCondition};
@@ -206,4 +210,23 @@ pub fn report_undeclared(
         ));
     }
     found
+}
+
+/// Returns the changes that make a database match its stack, or refuses the unsupported ones.
+pub fn pending_changes(
+    cluster: &ClusterModel<'_>,
+    spec: &ClusterSpec,
+    seeds: &[String],
+    topology: &Topology,
+) -> Checked<Vec<DatabaseChange>> {
+    let mut findings = Findings::default();
+    let due = cluster.engine.pending_changes(spec, seeds, topology);
+    let from_secrets = || secret_settings::pending_changes(cluster.declared, topology);
+    let changes = due.and_then(|changes| Ok([changes, from_secrets()?].concat()));
+    let refuse = |refused: Vec<Unsupported>| {
+        for unsupported in refused {
+            findings.refuse(&cluster.address, Rule::Database, unsupported.into());
+        }
+    };
+    Checked { value: changes.map_err(refuse).ok(), findings }
 }

@@ -1,5 +1,10 @@
 //! Refusals and warnings about asynchronous replication (safety rule 16).
 
+use crate::planner::facts::membership::members::pool_bytes;
+use crate::planner::findings::Checked;
+use db_engine::database_change::DatabaseChange;
+use db_engine::engine::MemberState;
+use db_engine::engine::Topology;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::{Durability, Role};
@@ -140,4 +145,75 @@ fn check_unclean_stops(
     let refusal = RefusalDraft::new(format!("possible data loss: {problem}"), help);
     found.refuse(address, Rule::UncleanStop, refusal.with_consents([consent]));
     None
+}
+
+/// The statements that copy every row of some members' region groups to every replica.
+pub struct ReplicaRepair<'a> {
+    /// The storage pool with the largest volumes.
+    pub pool: &'a PoolModel<'a>,
+    /// The damaged members that hold data.
+    pub addresses: Vec<&'a str>,
+    pub changes: Vec<DatabaseChange>,
+}
+
+/// Checks that the members with the `damaged` pods can be repaired now.
+pub fn check_repair<'a>(
+    input: &PlanInput<'_>,
+    cluster: &'a ClusterModel<'a>,
+    damaged: &BTreeSet<String>,
+) -> Checked<ReplicaRepair<'a>> {
+    Findings::default().conclude(
+        &cluster.address,
+        Rule::UncleanStop,
+        repair(input, cluster, damaged),
+    )
+}
+
+fn repair<'a>(
+    input: &PlanInput<'_>,
+    cluster: &'a ClusterModel<'a>,
+    damaged: &BTreeSet<String>,
+) -> Result<ReplicaRepair<'a>, RefusalDraft> {
+    let engine = cluster.engine.info().replication.ok_or_else(|| {
+        RefusalDraft::new(
+            "this database engine replicates synchronously, so there is nothing to repair",
+            "specify an IoTDB DataNode",
+        )
+    })?;
+    let topology = reachable_topology(cluster)?;
+    let holds_data =
+        |address: &&str| topology.data_groups.values().any(|it| it.holders.contains(*address));
+    let addresses = damaged.iter().filter_map(|pod| Some(topology.on_host(pod)?.0.as_str()));
+    let addresses: Vec<&str> = addresses.filter(holds_data).collect();
+    let pool = cluster.storage_pools().max_by_key(|it| pool_bytes(input, it));
+    let Some(pool) = pool.filter(|_| !addresses.is_empty()) else {
+        let reason = "the specified members hold no replicated data regions";
+        return Err(RefusalDraft::new(
+            reason,
+            "specify a DataNode that holds data. Run `tsinfra status STACK` to list the DataNodes",
+        ));
+    };
+    Ok(ReplicaRepair { pool, changes: engine.repair(topology, &addresses), addresses })
+}
+
+/// Returns a database's topology, or a refusal if a repair cannot send statements to every member.
+fn reachable_topology<'a>(cluster: &ClusterModel<'a>) -> Result<&'a Topology, RefusalDraft> {
+    if cluster.database.url.is_some() {
+        let reason = "a repair sends statements to individual members, which is not possible with `connect.url`";
+        return Err(RefusalDraft::new(reason, "remove `connect` from the stack for this command"));
+    }
+    let help = "recover all members first. Run `tsinfra status STACK` to see what is wrong";
+    let topology =
+        cluster.topology.ok_or_else(|| RefusalDraft::new("the database does not respond", help))?;
+    match topology.members.iter().find(|(_, member)| member.state != MemberState::Running) {
+        Some((address, member)) => Err(RefusalDraft::new(
+            format!(
+                "a repair requires all members to be running, but {} is {}",
+                host(address),
+                member.status
+            ),
+            help,
+        )),
+        None => Ok(topology),
+    }
 }

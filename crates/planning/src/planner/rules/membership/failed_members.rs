@@ -1,5 +1,8 @@
 //! Refusals and advice for members whose Kubernetes node has failed.
 
+use crate::planner::facts::membership::dead_member::lost_members;
+use crate::planner::model::cluster::ClusterModel;
+use db_engine::engine::host;
 use std::collections::BTreeMap;
 
 use db_engine::cluster::Role;
@@ -297,4 +300,30 @@ pub fn refuse_running_member(input: &PlanInput<'_>, plan: Plan) -> Plan {
     // The pool's other changes were not requested, so the refusal stands alone.
     let (changes, steps, notes) = Default::default();
     Plan { changes, steps, notes, selection: None, refusals: vec![refusal], ..plan }
+}
+
+/// Refuses new members while the seed member's node is down. Members that return with their data already know their peers.
+pub fn refuse_if_seed_down(
+    input: &PlanInput<'_>,
+
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
+) -> Findings {
+    let mut found = Findings::default();
+    if pool.members.iter().all(|member| member.claim_with_member_id().is_some()) {
+        return found;
+    }
+    let mut lost = cluster.pools.iter().flat_map(|pool| lost_members(input, pool));
+    if let Some(seed) = lost.find(|address| seed::can_rejoin_via_peer(input, cluster.name, address))
+    {
+        let seed = host(seed);
+        let reason = format!(
+            "new members join through the seed node {seed}, but its Kubernetes node is down"
+        );
+        let help =
+            format!("recover the Kubernetes node, or run `tsinfra replace STACK {seed}` first");
+        let refusal = RefusalDraft::new(reason, help).with_remedy(seed, MemberFix::Replace);
+        found.refuse(&pool.address, Rule::Quorum, refusal);
+    }
+    found
 }

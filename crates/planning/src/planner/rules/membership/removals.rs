@@ -1,10 +1,12 @@
 //! Refusals and warnings for members that cannot be removed, or not yet.
 
+use crate::planner::facts::objects::differences::restarts_members;
 use db_engine::cluster::Role;
 use db_engine::drivers::{driver, terms_for_member};
 use db_engine::placement::evacuate::EvacuationError;
 use serde_json::Value;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::Change;
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{ChangeOperation, FieldChange};
@@ -217,6 +219,31 @@ pub fn warn_permanent_members(input: &PlanInput<'_>, changes: &Changes) -> Findi
             );
             found.note_for([&pool.stateful_set], message);
         }
+    }
+    found
+}
+
+/// Refuses a scale-in whose `change` also restarts members or re-creates the StatefulSet.
+pub fn refuse_other_changes(
+    input: &PlanInput<'_>,
+    shrinking: &ShrinkingPool<'_>,
+    change: &Change,
+) -> Findings {
+    let (mut found, name, pool) = (Findings::default(), shrinking.cluster.name, shrinking.desired);
+    let restart =
+        change.fields.iter().any(|field| restarts_members(input, &pool.stateful_set, field));
+    if restart || change.operation != ChangeOperation::Update {
+        let other_change =
+            if restart { "restart the remaining members" } else { "re-create the StatefulSet" };
+        found.block(
+            input.stack.pool_address(name, &pool.name),
+            Rule::ScaleIn,
+            format!("cannot scale in and {other_change} in the same plan"),
+            format!(
+                "set nodes = {} and apply the other changes first, then scale in",
+                shrinking.current_replicas
+            ),
+        );
     }
     found
 }

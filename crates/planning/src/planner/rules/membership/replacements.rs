@@ -1,7 +1,15 @@
 //! Explains why a lost member cannot be replaced.
 
+use crate::planner::facts::membership::seed;
+use crate::planner::facts::storage::free_volumes::node_capacity;
+use crate::planner::findings::Checked;
+use crate::planner::findings::Findings;
 use db_engine::cluster::Role;
+use db_engine::engine::host;
+use std::collections::BTreeSet;
 use tsinfra_model::k8s::object::LABEL_FORCE_REMOVED;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::rule::Rule;
 
 use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementError};
 use crate::planner::input::PlanInput;
@@ -83,4 +91,69 @@ pub fn describe_outage<'a>(input: &PlanInput<'a>, cluster: &str) -> &'a str {
 /// Returns help text that advises `apply --target` to restore a pool whose StatefulSet was deleted or scaled down.
 pub fn restore_pool_help(pool: &PoolModel<'_>) -> String {
     format!("first run `tsinfra apply STACK --target {}`", pool.address)
+}
+
+/// Refuses to replace a member while the seed node is down, because the new member must join
+/// through the seed node.
+pub fn check_seed(input: &PlanInput<'_>, failed: &DeadMember<'_>) -> Findings {
+    let Some(topology) = failed.cluster.topology else { return Findings::default() };
+    let is_seed_down = |address: &&String| {
+        seed::can_rejoin_via_peer(input, failed.name, address) && topology.running(address).is_err()
+    };
+    let seed = topology.members.keys().find(is_seed_down).filter(|seed| **seed != failed.address);
+    let Some(seed) = seed.map(|address| host(address)) else { return Findings::default() };
+    let reason = format!(
+        "{}: its replacement must join through the seed node {seed}, which is not running",
+        failed.pod.name
+    );
+    let help = format!("recover or replace {seed} first");
+    Findings::blocked(&failed.pool.address, Rule::Replace, reason, help)
+}
+
+/// Returns the address of a running member through which an empty seed node can join.
+pub fn running_peer<'a>(failed: &DeadMember<'a>) -> Checked<&'a String> {
+    let pool = failed.pool;
+    let is_running =
+        |address: &&String| pool.topology.is_some_and(|topology| topology.running(address).is_ok());
+    let mut peers = pool.desired.addresses.iter().filter(|address| **address != failed.address);
+    let peer = peers.find(is_running).ok_or_else(|| {
+        let why = format!(
+            "its replacement must join through another {}, but none is running",
+            pool.title
+        );
+        RefusalDraft::new(why, "recover another member of this pool first")
+            .with_prefix(&failed.pod.name)
+    });
+    Findings::default().conclude(&pool.address, Rule::Replace, peer)
+}
+
+/// Refuses to add `new_members` if they need one of the volumes that a failed member has `awaited`.
+pub fn check_capacity(
+    input: &PlanInput<'_>,
+    failed: &DeadMember<'_>,
+    awaited: &BTreeSet<ObjectKey>,
+    new_members: usize,
+) -> Findings {
+    let capacity = node_capacity::capacity_without(input, failed.pool, awaited);
+    let Some(volume) = awaited.first().filter(|_| capacity < new_members) else {
+        return Findings::default();
+    };
+    let reason = format!(
+        "{}: it is waiting for {volume} and would bind that volume before a new member could",
+        failed.pod.name
+    );
+    Findings::blocked(&failed.pool.address, Rule::Replace, reason, capacity_fix(input, failed))
+}
+
+/// The fix for a new member that competes with a failed member for volumes. A failed member without PVCs can bind a volume on any
+/// node, so only a separate tier avoids the conflict.
+fn capacity_fix(input: &PlanInput<'_>, failed: &DeadMember<'_>) -> String {
+    if !failed.claims(input).is_empty() {
+        return "add the new member's volumes on a different node".to_owned();
+    }
+    let pool = &failed.pool.address;
+    format!(
+        "revert `nodes` and this tier's volumes. Add a one-member pool with its own tier, and apply with --exclude \
+         {pool}. Then add a volume for the failed member and replace the member"
+    )
 }

@@ -1,9 +1,12 @@
 //! Notes and warnings about rolling restarts that are planned, incomplete or deferred.
 
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::pool::PoolModel;
+use db_engine::cluster::Role;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::count;
 
 use crate::desired::{DesiredCluster, DesiredPool};
@@ -100,5 +103,44 @@ pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findi
             ),
         );
     }
+    found
+}
+
+/// Returns whether this plan creates a missing StatefulSet, without which the database may be unable to recover.
+fn restores_members(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
+    let has_data = input.observed.claims_of(&pool.stateful_set).next().is_some();
+    pool.live.is_none() && (pool.role == Role::Control || has_data)
+}
+
+/// Refuses to restart running members while the topology is unknown. If this plan restores missing members, or the control members
+/// are the ones to restart, defers the restart to the next plan instead.
+pub fn defer_or_refuse(
+    input: &PlanInput<'_>,
+
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
+    members: usize,
+) -> Findings {
+    let mut found = Findings::default();
+    let may_recover = cluster.pools.iter().any(|pool| restores_members(input, pool));
+    let why = match cluster.outage {
+        Some(why) if !may_recover => format!(": {why}"),
+        _ if may_recover || pool.role == Role::Control => {
+            found.note_for(
+                [&pool.stateful_set],
+                format!(
+                    "The next plan restarts {} of `{}`, once the database responds.",
+                    count(members, pool.title),
+                    pool.stateful_set.name
+                ),
+            );
+            return found;
+        }
+        _ => String::new(),
+    };
+    let reason =
+        format!("cannot determine a safe restart order while the database does not respond{why}");
+    let help = "restore access to the database, or revert the change in the stack";
+    found.block(&pool.stateful_set, Rule::Quorum, reason, help);
     found
 }

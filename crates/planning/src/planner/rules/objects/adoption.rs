@@ -1,6 +1,8 @@
 //! Refusals for `adopt` and `forget`.
 
+use crate::desired::unattended;
 use std::collections::BTreeSet;
+use tsinfra_model::plan::selection::Address;
 
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey};
 use tsinfra_model::observed::LiveObject;
@@ -87,4 +89,22 @@ pub fn refuse_partial_forget(input: &PlanInput<'_>, forgotten: &BTreeSet<&Object
         );
     }
     found
+}
+
+/// Refuses to eject a stack that has a CronJob.
+pub fn check_eject(input: &PlanInput<'_>) -> Findings {
+    let cron_job = unattended::cron_job_key(&input.stack.namespace, &input.stack.name);
+    if !input.observed.objects.contains_key(&cron_job) {
+        return Findings::default();
+    }
+    let reason = "the CronJob would keep running tsinfra after the eject";
+    let help = "remove `[unattended]` from the stack, and run `tsinfra apply STACK` first";
+    Findings::blocked(cron_job, Rule::Declared, reason, help)
+}
+
+/// Refuses to forget a resource that the stack still declares.
+pub fn refuse_declared(address: &Address) -> Findings {
+    let reason =
+        "the stack still declares this resource, so the next apply would need to manage it again";
+    Findings::blocked(address, Rule::Declared, reason, "remove the resource from the stack first")
 }

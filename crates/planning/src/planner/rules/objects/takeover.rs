@@ -39,6 +39,13 @@ pub fn check(input: &PlanInput<'_>, cluster: &Cluster, has_begun: bool) -> Findi
     found
 }
 
+/// Refuses every operation except a full apply while a cluster awaits its takeover.
+pub fn refuse_other_operation(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
+    let reason = "the stack has not taken the cluster over yet";
+    let help = "first run `tsinfra apply STACK`, without --target or --exclude";
+    Findings::blocked(input.stack.cluster_address(&cluster.name), Rule::Import, reason, help)
+}
+
 fn check_owners(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
     let mut found = Findings::default();
     let mut previous = BTreeSet::new();

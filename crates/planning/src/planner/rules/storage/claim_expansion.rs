@@ -38,6 +38,12 @@ pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
     (changes, found)
 }
 
+/// Refuses the requested expansion of one PVC if it is impossible.
+pub fn check_requested(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Findings {
+    let Some((why, help)) = cannot_expand(input, claim) else { return Findings::default() };
+    Findings::blocked(claim.key, Rule::Growth, why, help)
+}
+
 pub fn change(claim: &ClaimExpansion<'_>, reason: &str) -> Change {
     let size = claim.to;
     Change {
@@ -94,10 +100,7 @@ pub fn resize_fix(input: &PlanInput<'_>, set: &ObjectKey) -> &'static str {
 }
 
 /// Returns the reason and the fix if a PVC cannot be expanded.
-pub fn cannot_expand(
-    input: &PlanInput<'_>,
-    claim: &ClaimExpansion<'_>,
-) -> Option<(String, String)> {
+fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(String, String)> {
     let set = input.stack.names.set_of_claim(claim.key);
     let instead = set.map_or(FIX_NEW_POOL, |set| resize_fix(input, &set));
     let name = claim.live.as_claim().class_name().unwrap_or_default();

@@ -159,3 +159,42 @@ fn fix_for_own_volume(input: &PlanInput<'_>, live: &LiveObject) -> String {
         )
     }
 }
+
+const POD_SECURITY_LABEL: &str = "pod-security.kubernetes.io/enforce";
+/// The Pod Security level that `hostPath` volumes require.
+const REQUIRED_LEVEL: &str = "privileged";
+
+/// Refuses a storage tier if the namespace's Pod Security label forbids its hostPath Jobs, and otherwise adds a note. A
+/// cluster-wide restriction is detected only when the apply waits for a Job.
+pub fn check_pod_security(
+    input: &PlanInput<'_>,
+
+    tier: &str,
+    jobs: usize,
+    operation: &str,
+    manual_fix: impl FnOnce() -> String,
+) -> Findings {
+    let mut found = Findings::default();
+    let name = &input.stack.namespace;
+    let live = input.observed.objects.get(&ObjectKey::cluster_scoped(Kind::Namespace, name));
+    match live.and_then(|live| live.label(POD_SECURITY_LABEL)) {
+        None | Some(REQUIRED_LEVEL) => found.note(format!(
+            "{} hostPath directories to {operation} them. A hostPath mount requires Pod Security level `{REQUIRED_LEVEL}` in \
+             namespace `{name}`.",
+            match jobs {
+                1 => "1 Job mounts".to_owned(),
+                jobs => format!("{jobs} Jobs mount"),
+            },
+        )),
+        Some(level) => found.block(
+            input.stack.tier_address(tier),
+            Rule::PodSecurity,
+            format!(
+                "namespace `{name}` enforces Pod Security level `{level}`, but the Jobs that {operation} directories \
+                 require `{REQUIRED_LEVEL}`"
+            ),
+            format!("{}. Alternatively, label the namespace {POD_SECURITY_LABEL}={REQUIRED_LEVEL}", manual_fix()),
+        ),
+    }
+    found
+}

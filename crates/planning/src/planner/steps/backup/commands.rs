@@ -1,9 +1,9 @@
 //! Plans the backup commands. Their plans ignore all other differences from the stack.
 
+use crate::planner::rules::databases::backups;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::backup::task::BackupTask;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::StepId;
 use tsinfra_model::stack::BackupRequest;
 
@@ -32,22 +32,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
         let after: BTreeSet<StepId> =
             shared.iter().filter_map(|it| last.get(it).cloned()).collect();
         let end = if let BackupRequest::Create(_) = request {
-            match create::exporting_members(cluster) {
-                Ok(members) => create::steps(input, plan, backup, cluster, members, after),
-                Err(why) => {
-                    let reason = format!(
-                        "{} cannot be backed up now: {why}",
-                        input.stack.cluster_address(&backup.cluster)
-                    );
-                    plan.findings.block(
-                        backup.address(),
-                        Rule::Backup,
-                        reason,
-                        "run `tsinfra status STACK` for the next step",
-                    );
-                    continue;
-                }
-            }
+            let Some(members) = plan.findings.merge_checked(backups::check_backup(backup, cluster))
+            else {
+                continue;
+            };
+            create::steps(input, plan, backup, cluster, members, after)
         } else {
             let mut chain =
                 TaskChain::new(input, backup.address(), cluster, &backup.repository, after);

@@ -3,7 +3,6 @@
 use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
-use db_engine::engine::host;
 use tsinfra_model::backup::catalog::BackupSummary;
 use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::backup::{cache, retention};
@@ -16,37 +15,6 @@ use super::chain::TaskChain;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::input::PlanInput;
-
-/// Returns the pods of the members that store data, or why they cannot all be used now.
-pub fn running_members(cluster: &ClusterModel<'_>) -> Result<Vec<String>, String> {
-    let topology = cluster.topology.ok_or("the database is not running, or does not respond")?;
-    let pools = cluster.storage_pools();
-    let declared: BTreeSet<&String> = pools.flat_map(|pool| &pool.addresses).collect();
-    // The stack may have removed a member that still holds data.
-    let members = topology
-        .members
-        .iter()
-        .filter(|(address, it)| declared.contains(address) || it.regions > 0);
-    let members =
-        members.map(|(address, _)| topology.running(address).map(|_| host(address).to_owned()));
-    let members = members.collect::<Result<Vec<String>, String>>()?;
-    if members.is_empty() { Err("no member stores data".to_owned()) } else { Ok(members) }
-}
-
-/// Like [`running_members`], and also requires that the cluster's data is complete and at rest.
-pub fn exporting_members(cluster: &ClusterModel<'_>) -> Result<Vec<String>, String> {
-    let members = running_members(cluster)?;
-    let state = cluster.state;
-    if state.is_some_and(|it| it.restoring.contains("")) {
-        return Err("the cluster's restore is not complete".to_owned());
-    }
-    let copies_files = cluster.engine.info().replication.is_some();
-    cluster
-        .topology
-        .and_then(|it| it.busy_reason())
-        .filter(|_| copies_files)
-        .map_or(Ok(members), Err)
-}
 
 /// Adds the steps of a backup, and returns the last one.
 pub fn steps(

@@ -1,26 +1,18 @@
 //! Relates the risky steps of a plan to the backups of their cluster: shows the age of those backups, and takes one first if the
 //! stack sets `before_risky_steps`.
 
-use crate::planner::model::cluster::ClusterModel;
+use crate::planner::rules::databases::backups;
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::engine::TopologyPart;
-use tsinfra_model::backup::cache;
-use tsinfra_model::backup::catalog::BackupSummary;
 use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::k8s::object::{LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::plan::effect::StepEffect;
 use tsinfra_model::plan::impact::why_irreversible;
-use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Risk, StepId};
-use tsinfra_model::stack::{BackupRequest, BackupSpec};
-use tsinfra_model::wording::approximate_duration;
 
 use super::create;
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 
 /// The steps of one cluster that change something, and the objects of those that cannot be undone.
 #[derive(Default)]
@@ -49,70 +41,17 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Vec<SafetyBackup> {
         let Some((steps, cluster)) = steps.zip(input.model.cluster(&backup.cluster)) else {
             continue;
         };
-        plan.findings.note_for(&steps.at_risk, describe(input, backup));
-        let address = backup.address();
-        if !backup.before_risky_steps {
-            continue;
-        } else if input.consents.contains(&address) {
-            plan.findings.used_consents.insert(address);
-            continue;
-        } else if !steps.deletes && is_upgrade_blocking_backup(input, cluster) {
-            let note = "This plan takes no new backup, because it resumes an upgrade, and the members that still run the old \
-                        version cannot list the databases.";
-            plan.findings.note_for(&steps.at_risk, note.to_owned());
-            continue;
-        }
-        match check(input, backup, cluster) {
-            Ok(members) => {
-                let after =
-                    planned.last().map(|earlier| earlier.last_step.clone()).into_iter().collect();
-                let last_step = create::steps(input, plan, backup, cluster, members, after);
-                planned.push(SafetyBackup { last_step, changes: steps.acting.clone() });
-            }
-            Err(refusal) => {
-                plan.findings.refuse(&address, Rule::Backup, refusal.with_consents([&address]))
-            }
+
+        let checked =
+            backups::check_safety_backup(input, backup, cluster, &steps.at_risk, steps.deletes);
+        if let Some(members) = plan.findings.merge_checked(checked) {
+            let after =
+                planned.last().map(|earlier| earlier.last_step.clone()).into_iter().collect();
+            let last_step = create::steps(input, plan, backup, cluster, members, after);
+            planned.push(SafetyBackup { last_step, changes: steps.acting.clone() });
         }
     }
     planned
-}
-
-/// Returns the members that export a safety backup, or why it cannot be taken.
-fn check(
-    input: &PlanInput<'_>,
-    backup: &BackupSpec,
-    cluster: &ClusterModel<'_>,
-) -> Result<Vec<String>, RefusalDraft> {
-    let required = "`before_risky_steps` requires a backup before this plan";
-    let skip =
-        format!("continue without a new backup, confirm with --consent {}", backup.address());
-    let members = create::exporting_members(cluster)
-        .map_err(|why| RefusalDraft::new(format!("{required}, but {why}"), format!("to {skip}")))?;
-    // The new backup would be the newest, so the restore would write the live rows back.
-    if let Operation::Backup { request: BackupRequest::Restore { source, .. }, .. } =
-        input.operation
-        && **source == backup.source(&input.stack.name, None)
-    {
-        let newest = cache::read_current(input.stack, input.observed, backup).pop();
-        let id = newest.map_or("ID".to_owned(), |newest| newest.id);
-        return Err(RefusalDraft::new(
-            format!("{required}, and the restore would then select that backup as the newest"),
-            format!(
-                "name the backup to restore with `--at {id}`. `tsinfra backups STACK` lists the IDs. To {skip}"
-            ),
-        ));
-    }
-    Ok(members)
-}
-
-/// True if the members run different images, and the database cannot list its databases until the upgrade has finished.
-fn is_upgrade_blocking_backup(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
-    let pods = cluster.pools.iter().flat_map(|pool| input.observed.pods_of(&pool.stateful_set));
-    let images: BTreeSet<&str> =
-        pods.filter_map(|(_, pod)| pod.as_pod().main_container()?.image()).collect();
-    let topology = cluster.topology;
-    images.len() > 1
-        && topology.is_some_and(|topology| topology.unknown.contains_key(&TopologyPart::Databases))
 }
 
 fn by_cluster<'a>(input: &PlanInput<'a>, plan: &PlanDraft) -> BTreeMap<&'a str, ClusterSteps> {
@@ -150,34 +89,4 @@ fn by_cluster<'a>(input: &PlanInput<'a>, plan: &PlanDraft) -> BTreeMap<&'a str, 
         }
     }
     all
-}
-
-fn describe(input: &PlanInput<'_>, backup: &BackupSpec) -> String {
-    let backups = cache::read_current(input.stack, input.observed, backup);
-    let age = |it: &BackupSummary| {
-        approximate_duration(input.observed.time.saturating_sub(it.time).max(0).unsigned_abs())
-    };
-    let (cluster, address) = (input.stack.cluster_address(&backup.cluster), backup.address());
-    let drill = format!("To verify it, run `tsinfra drill STACK {}`.", backup.name);
-    match (backups.last(), backups.iter().rfind(|it| it.verified.is_some())) {
-        (None, _) => format!(
-            "Warning: {address} has no backup of {cluster}. To take one, run `tsinfra backup STACK {}`.",
-            backup.name
-        ),
-        (Some(newest), None) => format!(
-            "Warning: no backup of {cluster} in {address} is verified. The age of the newest is {}. {drill}",
-            age(newest)
-        ),
-        (Some(newest), Some(verified)) if newest == verified => format!(
-            "The last verified backup of {cluster} is {}. Its age is {}.",
-            verified.id,
-            age(verified)
-        ),
-        (Some(newest), Some(verified)) => format!(
-            "The last verified backup of {cluster} is {}. Its age is {}. The age of the newest backup is {}. {drill}",
-            verified.id,
-            age(verified),
-            age(newest)
-        ),
-    }
 }

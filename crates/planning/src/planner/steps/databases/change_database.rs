@@ -12,7 +12,6 @@ use db_engine::drivers::driver;
 use db_engine::engine::{Login, host};
 use db_engine::statement::HIDDEN;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
 use tsinfra_model::stack::Cluster;
 
@@ -49,19 +48,8 @@ pub fn steps(
     plan.findings.merge(database::report_undeclared(input, cluster.declared, &topology));
     let spec = members::spec(input.stack, cluster.declared);
     plan.findings.merge(database::warn(input, cluster.declared, &spec, &topology));
-    let due = cluster.engine.pending_changes(&spec, &seeds, &topology);
-    let from_secrets =
-        || rules::databases::secret_settings::pending_changes(cluster.declared, &topology);
-    let changes = match due.and_then(|changes| Ok([changes, from_secrets()?].concat())) {
-        Ok(changes) => changes,
-        Err(refused) => {
-            let address = &cluster.address;
-            refused
-                .into_iter()
-                .for_each(|it| plan.findings.block(&address, Rule::Database, it.reason, it.help));
-            return;
-        }
-    };
+    let checked = database::pending_changes(cluster, &spec, &seeds, &topology);
+    let Some(changes) = plan.findings.merge_checked(checked) else { return };
     plan.findings.merge(database_consents::check(input, cluster.declared, &topology, &changes));
     let (changes, deferred) =
         database::defer_unsafe_changes(input, &plan.changes, cluster, &topology, changes);

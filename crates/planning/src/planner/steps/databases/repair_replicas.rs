@@ -1,11 +1,12 @@
 //! The plan of `tsinfra repair`: it copies every row of some region groups to every replica, and applies nothing else.
 
 use crate::planner::model::cluster::ClusterModel;
+use crate::planner::rules::databases::replication;
+use crate::planner::rules::databases::replication::ReplicaRepair;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
-use db_engine::engine::{MemberState, Topology, host};
-use tsinfra_model::plan::rule::Rule;
+use db_engine::engine::host;
 use tsinfra_model::plan::step::{Step, StepName, Until};
 use tsinfra_model::wording::summarize_names;
 
@@ -13,7 +14,6 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::facts::membership::{durations, members};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::steps::databases::change_database;
 use crate::planner::timeouts::IDLE_TIMEOUT_SECONDS;
 
@@ -26,8 +26,9 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, named: &BTreeSet<Strin
         if damaged.is_empty() {
             continue;
         }
-        if let Err(refusal) = repair_cluster(input, plan, cluster, &damaged) {
-            plan.findings.refuse(&cluster.address, Rule::UncleanStop, refusal);
+        let checked = replication::check_repair(input, cluster, &damaged);
+        if let Some(repair) = plan.findings.merge_checked(checked) {
+            repair_cluster(input, plan, cluster, repair);
         }
     }
     if plan.steps.all().next().is_none() && plan.findings.refusals.is_empty() {
@@ -39,27 +40,9 @@ fn repair_cluster(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
-    damaged: &BTreeSet<String>,
-) -> Result<(), RefusalDraft> {
-    let engine = cluster.engine.info().replication.ok_or_else(|| {
-        RefusalDraft::new(
-            "this database engine replicates synchronously, so there is nothing to repair",
-            "specify an IoTDB DataNode",
-        )
-    })?;
-    let topology = reachable_topology(cluster)?;
-    let holds_data =
-        |address: &&str| topology.data_groups.values().any(|it| it.holders.contains(*address));
-    let addresses = damaged.iter().filter_map(|pod| Some(topology.on_host(pod)?.0.as_str()));
-    let addresses: Vec<&str> = addresses.filter(holds_data).collect();
-    let pool = cluster.storage_pools().max_by_key(|it| members::pool_bytes(input, it));
-    let Some(pool) = pool.filter(|_| !addresses.is_empty()) else {
-        let reason = "the specified members hold no replicated data regions";
-        return Err(RefusalDraft::new(
-            reason,
-            "specify a DataNode that holds data. Run `tsinfra status STACK` to list the DataNodes",
-        ));
-    };
+    repair: ReplicaRepair<'_>,
+) {
+    let ReplicaRepair { pool, addresses, changes } = repair;
     let in_sync = |title: &str, after| {
         let until =
             Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
@@ -69,7 +52,7 @@ fn repair_cluster(
     let first = in_sync("wait for replication to catch up", BTreeSet::new());
     let mut last = plan.add_idle_wait(cluster.name, "repair", first);
     let timeout_seconds = durations::drain_seconds(members::pool_bytes(input, pool));
-    for change in engine.repair(topology, &addresses) {
+    for change in changes {
         let change_name = change.name.clone();
         let Some(step) = change_database::step(input, cluster, pool, change, [last.clone()].into())
         else {
@@ -88,27 +71,4 @@ fn repair_cluster(
          per replica.",
         summarize_names(&names)
     ));
-    Ok(())
-}
-
-/// Returns a database's topology, or a refusal if a repair cannot send statements to every member.
-fn reachable_topology<'a>(cluster: &ClusterModel<'a>) -> Result<&'a Topology, RefusalDraft> {
-    if cluster.database.url.is_some() {
-        let reason = "a repair sends statements to individual members, which is not possible with `connect.url`";
-        return Err(RefusalDraft::new(reason, "remove `connect` from the stack for this command"));
-    }
-    let help = "recover all members first. Run `tsinfra status STACK` to see what is wrong";
-    let topology =
-        cluster.topology.ok_or_else(|| RefusalDraft::new("the database does not respond", help))?;
-    match topology.members.iter().find(|(_, member)| member.state != MemberState::Running) {
-        Some((address, member)) => Err(RefusalDraft::new(
-            format!(
-                "a repair requires all members to be running, but {} is {}",
-                host(address),
-                member.status
-            ),
-            help,
-        )),
-        None => Ok(topology),
-    }
 }

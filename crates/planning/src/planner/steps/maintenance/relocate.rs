@@ -1,23 +1,21 @@
 //! Moves a member off the node of its local volumes. The member is drained and decommissioned, as in a scale-in. Its PVCs and pod
 //! are then deleted, and Kubernetes creates an empty member with the same name on another node. The old volumes are kept.
 
+use crate::planner::rules::maintenance::relocation;
+use crate::planner::rules::storage::reclaim;
 use std::collections::BTreeSet;
 
-use db_engine::engine::Topology;
 use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, StepName, Until};
 
 use super::vacate::BECAUSE;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::membership::departures::ShrinkingPool;
-use crate::planner::facts::membership::removal::{DepartingMember, DepartureError};
+use crate::planner::facts::membership::removal::DepartingMember;
 use crate::planner::facts::membership::residents::{Resident, VACATING};
 use crate::planner::facts::membership::{durations, members};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
-use crate::planner::rules::membership::departures;
 use crate::planner::steps::replace::lost_volumes::{describe_claim, must_delete};
 use crate::planner::steps::scale_in::drain::drain;
 use crate::planner::steps::storage::label_claims;
@@ -41,29 +39,12 @@ impl<'a> Relocation<'a> {
         plan: &mut PlanDraft,
         resident: Resident<'a>,
     ) -> Option<Self> {
-        let Resident { cluster, pool, member, .. } = resident;
+        let Resident { cluster, pool, .. } = resident;
         let shrinking = ShrinkingPool::with_replicas(input, cluster, pool.desired, pool.replicas());
-        let mut topology: Topology = cluster.topology?.clone();
-        if topology.blocked_removals.is_empty() {
-            // The plan waits for these operations to finish.
-            topology.busy.clear();
-        }
-        let refusal = match shrinking.plan_departure(input, &mut topology, member.ordinal) {
-            Ok(departing) => return Some(Self { resident, shrinking, departing }),
-            Err(DepartureError::Engine(why)) if topology.all_running() => {
-                let help = format!(
-                    "{}. To add a member for the move, increase `nodes` by 1, give it volumes on another node, and apply. \
-                     {} also needs free volumes on another node",
-                    why.help, member.key.name
-                );
-                RefusalDraft::new(why.reason, help)
-            }
-            Err(why) => departures::refusal(input, &shrinking, why),
-        };
-        let prefix =
-            format!("{} has a local volume on the node and cannot be drained", member.key.name);
-        plan.findings.refuse(&pool.address, Rule::Vacate, refusal.with_prefix(&prefix));
-        None
+        let topology = cluster.topology?;
+        let checked = relocation::check_drain(input, &resident, &shrinking, topology);
+        let departing = plan.findings.merge_checked(checked)?;
+        Some(Self { resident, shrinking, departing })
     }
 
     /// True if the plan sends the statement that removes the member.
@@ -126,13 +107,7 @@ impl<'a> Relocation<'a> {
     /// Deleting a PVC has no precondition, so the data must outlive the PVC (safety rule 7).
     fn keep_volumes(&self, plan: &mut PlanDraft) {
         for (key, volume) in self.resident.member.volumes() {
-            if volume.as_volume().reclaim_policy() != Some("Retain") {
-                let reason = "deleting the drained member's PVC would also delete this volume, and `vacate` deletes no data";
-                let help = format!(
-                    "set persistentVolumeReclaimPolicy: Retain on {key}, then repeat this command"
-                );
-                plan.findings.block(key, Rule::Reclaim, reason, help);
-            }
+            plan.findings.merge(reclaim::check_vacated_volume(key, volume));
             keep(plan, key, volume, "`vacate` deletes no data");
         }
     }

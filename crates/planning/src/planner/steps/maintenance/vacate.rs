@@ -1,11 +1,11 @@
 //! Prepares a cluster for moving its members off a node, and restarts the members whose volumes can follow them.
 
+use crate::planner::rules::maintenance::relocation;
 use crate::planner::steps::restart::handover::RunningMember;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{MemberFilter, Risk, Step, StepId, StepName, Until};
 use tsinfra_model::wording::summarize_names;
 
@@ -16,9 +16,6 @@ use crate::planner::facts::membership::residents::{Resident, VacatedNode};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::member::MemberModel;
-use crate::planner::rules::maintenance::vacating::cordon_command;
-use crate::planner::rules::membership::forced_removals::FIX_RESCHEDULE;
-use crate::planner::rules::membership::replacements::describe_outage;
 use crate::planner::rules::membership::rollout;
 use crate::planner::steps::restart::{handover, rolling_restart};
 use crate::planner::steps::waits;
@@ -52,13 +49,7 @@ pub fn recover(
         let is_starting = member.is_joining() || member.pod.is_none_or(LiveObject::is_terminating);
         match (resident(member), unready) {
             (Some(it), _) if is_lost || it.is_pinned && !member.is_joining() => {
-                let reason = format!("{name} is not running, so it cannot leave the node safely");
-                plan.findings.block(
-                    &it.pool.address,
-                    Rule::Vacate,
-                    reason,
-                    fix(input, node, it, is_lost),
-                );
+                plan.findings.merge(relocation::refuse_down_resident(input, node, it, is_lost));
             }
             (Some(it), Some(pod)) if !it.is_pinned => {
                 let pods = [(&member.key, pod)];
@@ -81,50 +72,13 @@ pub fn recover(
         plan.conclusions
             .push(format!("Not running: {names}. Run `tsinfra status STACK` for the next step."));
     } else if !failed.is_empty() {
-        let reason = format!(
-            "no member can move while these members are down: {}",
-            summarize_names(&failed)
-        );
-        plan.findings.block(
-            &cluster.address,
-            Rule::Quorum,
-            reason,
-            "recover them first (see `tsinfra status STACK`)",
-        );
+        plan.findings.merge(relocation::refuse_down_members(cluster, &failed));
     } else if !awaited.is_empty() {
         wait_for(input, plan, cluster, &awaited, after);
     } else if cluster.topology.is_none() && !residents.is_empty() {
-        let why = describe_outage(input, cluster.name);
-        let reason = format!("no member can move while the database does not respond: {why}");
-        plan.findings.block(
-            &cluster.address,
-            Rule::Quorum,
-            reason,
-            "restore access to the database first",
-        );
+        plan.findings.merge(relocation::refuse_unresponsive(input, cluster));
     }
     failed.is_empty() && awaited.is_empty()
-}
-
-/// The fix for a member of the node that is not running.
-fn fix(
-    input: &PlanInput<'_>,
-    node: VacatedNode<'_>,
-    resident: &Resident<'_>,
-    is_lost: bool,
-) -> String {
-    let replace = format!("run `tsinfra replace STACK {}`", resident.member.key.name);
-    match (is_lost, resident.is_pinned) {
-        (true, true) => format!("recover the node first. If the node will not recover, {replace}"),
-        (true, false) => format!("if the node will not recover, {FIX_RESCHEDULE}"),
-        (false, _) if resident.member.node.is_none() => format!(
-            "run {} so that the member can start, then cordon the node again without draining it",
-            cordon_command(input, "uncordon", node.name)
-        ),
-        (false, _) => format!(
-            "recover the member first (see `tsinfra status STACK`). If its disk has failed, {replace}"
-        ),
-    }
 }
 
 fn wait_for(

@@ -8,12 +8,11 @@ use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::labels::{OWNERSHIP_LABELS, Relabeling, is_tsinfra_label};
 use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::{Address, ObjectOwner, ObjectOwners, Selection};
 use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::stack::addresses::ResourceAddress;
 
-use crate::desired::{labels, unattended};
+use crate::desired::labels;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::objects::{ownership, parts};
 use crate::planner::input::PlanInput;
@@ -44,15 +43,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     let mut released: BTreeSet<&ObjectKey> = BTreeSet::new();
     let is_eject = matches!(input.operation, Operation::Eject { .. });
     let because = if is_eject { "the stack is ejected" } else { "the stack no longer declares it" };
-    let cron_job = unattended::cron_job_key(&input.stack.namespace, &input.stack.name);
-    if is_eject && input.observed.objects.contains_key(&cron_job) {
-        let reason = "the CronJob would keep running tsinfra after the eject";
-        plan.findings.block(
-            cron_job,
-            Rule::Declared,
-            reason,
-            "remove `[unattended]` from the stack, and run `tsinfra apply STACK` first",
-        );
+    if is_eject {
+        plan.findings.merge(adoption::check_eject(input));
     }
     for (key, live) in ownership::releasable(input) {
         if !selection.selects(key, &parts)
@@ -62,12 +54,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         }
         if let Some(address) = declared_address(input, &parts, key, selection).filter(|_| !is_eject)
         {
-            plan.findings.block(
-                address,
-                Rule::Declared,
-                "the stack still declares this resource, so the next apply would need to manage it again",
-                "remove the resource from the stack first",
-            );
+            plan.findings.merge(adoption::refuse_declared(&address));
             continue;
         }
         let change = Change {

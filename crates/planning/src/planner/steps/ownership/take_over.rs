@@ -16,7 +16,6 @@ use tsinfra_model::observed::foreign::{
     is_foreign_set, {self},
 };
 use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{Change, ChangeOperation, PlanPurpose};
@@ -79,12 +78,7 @@ pub fn steps(input: &PlanInput<'_>, draft: &mut PlanDraft, selection: &Selection
         if is_apply {
             Takeover { input, cluster, plan: draft, inventory: &mut inventory }.steps()
         } else {
-            draft.findings.block(
-                input.stack.cluster_address(&cluster.name),
-                Rule::Import,
-                "the stack has not taken the cluster over yet",
-                "first run `tsinfra apply STACK`, without --target or --exclude",
-            )
+            draft.findings.merge(takeover::refuse_other_operation(input, cluster));
         }
     }
     state::store_database_ids(input, &mut inventory);

@@ -1,25 +1,24 @@
 //! Waits for only part of a pool, skipping the members on failed nodes, which waiting cannot recover.
 
+use crate::planner::facts::membership::dead_member::lost_members;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::member::MemberModel;
 use crate::planner::model::pool::PoolModel;
+use crate::planner::rules::membership::failed_members;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
 use db_engine::engine::host;
 use serde_json::Value;
 use tsinfra_model::names;
-use tsinfra_model::plan::remedy::MemberFix;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::database::is_queryable;
+use crate::planner::facts::membership::dead_member;
 use crate::planner::facts::membership::durations::ready_seconds;
-use crate::planner::facts::membership::{dead_member, seed};
 use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::steps::waits::{self};
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
@@ -39,20 +38,6 @@ pub fn is_partial_start(input: &PlanInput<'_>, pool: &PoolModel<'_>, change: &Ch
     is_starting
         && lost > 0
         && dead_member::member_being_replaced(input, &pool.cluster.name).is_none()
-}
-
-/// The addresses of a pool's members whose nodes are down, or that wait for their replacement on empty volumes.
-fn lost_members<'a>(
-    input: &'a PlanInput<'_>,
-    pool: &'a PoolModel<'a>,
-) -> impl Iterator<Item = &'a String> {
-    let is_lost = |address: &&String| {
-        names::ordinal_of(address).is_some_and(|it| {
-            nodes::is_lost_with_node(input, pool, it)
-                || dead_member::is_skipped_by_scale_out(input, &pool.stateful_set, it)
-        })
-    };
-    pool.addresses.iter().filter(is_lost)
 }
 
 pub fn note_skipped_members(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &PoolModel<'_>) {
@@ -79,37 +64,12 @@ pub fn wait_for_survivors(
     pool: &PoolModel<'_>,
 ) {
     let lost: BTreeSet<&String> = lost_members(input, pool).collect();
-    refuse_if_seed_down(input, plan, cluster, pool);
+    plan.findings.merge(failed_members::refuse_if_seed_down(input, cluster, pool));
     let others = pool.addresses.iter().filter(|address| !lost.contains(address)).cloned();
     let because = "only members whose nodes are up can start";
     let timeout = ready_seconds(pool) + JOIN_TIMEOUT_SECONDS;
     let step = waits::running_step(input, pool, others.collect(), because, timeout);
     waits::add_join(plan, pool, step);
-}
-
-/// Refuses new members while the seed member's node is down. Members that return with their data already know their peers.
-fn refuse_if_seed_down(
-    input: &PlanInput<'_>,
-    plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
-    pool: &PoolModel<'_>,
-) {
-    let mut members = pool.members.iter();
-    if members.all(|member| member.claim_with_member_id().is_some()) {
-        return;
-    }
-    let mut lost = cluster.pools.iter().flat_map(|pool| lost_members(input, pool));
-    if let Some(seed) = lost.find(|address| seed::can_rejoin_via_peer(input, cluster.name, address))
-    {
-        let seed = host(seed);
-        let reason = format!(
-            "new members join through the seed node {seed}, but its Kubernetes node is down"
-        );
-        let help =
-            format!("recover the Kubernetes node, or run `tsinfra replace STACK {seed}` first");
-        let refusal = RefusalDraft::new(reason, help).with_remedy(seed, MemberFix::Replace);
-        plan.findings.refuse(&pool.address, Rule::Quorum, refusal);
-    }
 }
 
 /// If a pool has members on failed nodes, adds a wait for its other starting members and returns true.

@@ -3,6 +3,7 @@
 //!
 //! Only the user can declare the loss permanent, with `tsinfra replace`, which gives consent for the pod.
 
+use crate::planner::rules::membership::replacements;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -11,7 +12,6 @@ use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::ChangeOperation;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, StepName, Until};
 use tsinfra_model::{names, wording};
 
@@ -22,40 +22,14 @@ use crate::planner::facts::membership::dead_member::{
 };
 use crate::planner::facts::membership::durations;
 use crate::planner::facts::objects::ownership;
-use crate::planner::facts::storage::free_volumes::{
-    node_capacity, {self},
-};
+use crate::planner::facts::storage::free_volumes::{self};
 use crate::planner::facts::{self};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::failed_members;
 use crate::planner::steps::replace::force_removal::{force_removal, mark_claims};
 use crate::planner::steps::replace::lost_volumes::{delete_claims_and_pod, must_delete};
 use crate::planner::steps::{repairs, stateful_set, waits};
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
-
-/// Refuses to replace a member if the seed node is down, because the new member must join through the seed node.
-fn require_running_seed(input: &PlanInput<'_>, plan: &mut PlanDraft, failed: &DeadMember<'_>) {
-    let Some(topology) = failed.cluster.topology else {
-        return;
-    };
-    let is_seed_down = |address: &&String| {
-        facts::membership::seed::can_rejoin_via_peer(input, failed.name, address)
-            && topology.running(address).is_err()
-    };
-    let seed = topology.members.keys().find(is_seed_down).filter(|seed| **seed != failed.address);
-    if let Some(seed) = seed.map(|address| host(address)) {
-        plan.findings.block(
-            &failed.pool.address,
-            Rule::Replace,
-            format!(
-                "{}: its replacement must join through the seed node {seed}, which is not running",
-                failed.pod.name
-            ),
-            format!("recover or replace {seed} first"),
-        );
-    }
-}
 
 /// The replacement of one member. It runs after the plan's new members have joined, and restarts no other member.
 pub struct MemberReplacement<'a> {
@@ -102,7 +76,7 @@ impl<'a> MemberReplacement<'a> {
             &plan.changes,
             failed,
         ));
-        require_running_seed(input, plan, failed);
+        plan.findings.merge(replacements::check_seed(input, failed));
         let repair = repairs::of_replacement(input, plan, &failed.pod);
         plan.as_repair(repair, |plan| self.removal_steps(input, plan))
     }
@@ -113,12 +87,7 @@ impl<'a> MemberReplacement<'a> {
         before.extend(mark_claims(plan, work, "true", &BTreeSet::new()));
         let mut after = force_removal(input, plan, failed, work, before);
         if self.seeds_from_peer {
-            let reseeded = seed_from_peer(input, plan, failed, after);
-            after = reseeded.unwrap_or_else(|refusal| {
-                let address = &failed.pool.address;
-                plan.findings.refuse(address, Rule::Replace, refusal.with_prefix(&failed.pod.name));
-                BTreeSet::new()
-            });
+            after = seed_from_peer(input, plan, failed, after);
         }
         delete_claims_and_pod(input, plan, failed, work, self.pod_to_delete, after)
     }
@@ -210,18 +179,7 @@ fn prerequisite_steps(
     };
     let new: BTreeSet<String> = failed.pool.addresses.iter().filter(is_new).cloned().collect();
     if !new.is_empty() {
-        let capacity = node_capacity::capacity_without(input, failed.pool, wanted);
-        if let Some(volume) = wanted.first().filter(|_| capacity < new.len()) {
-            plan.findings.block(
-                &failed.pool.address,
-                Rule::Replace,
-                format!(
-                    "{}: it is waiting for {volume} and would bind that volume before a new member could",
-                    failed.pod.name
-                ),
-                capacity_fix(input, failed),
-            );
-        }
+        plan.findings.merge(replacements::check_capacity(input, failed, wanted, new.len()));
         let name = StepName::Join(failed.name, &failed.pool.name, MemberFilter::New);
         let members = wording::count(new.len(), &format!("new {}", failed.pool.title));
         let title =
@@ -236,46 +194,24 @@ fn prerequisite_steps(
     before
 }
 
-/// The fix for a new member that competes with a failed member for volumes. A failed member without PVCs can bind a volume on any
-/// node, so only a separate tier avoids the conflict.
-fn capacity_fix(input: &PlanInput<'_>, failed: &DeadMember<'_>) -> String {
-    if !failed.claims(input).is_empty() {
-        return "add the new member's volumes on a different node".to_owned();
-    }
-    let pool = &failed.pool.address;
-    format!(
-        "revert `nodes` and this tier's volumes. Add a one-member pool with its own tier, and apply with --exclude \
-         {pool}. Then add a volume for the failed member and replace the member"
-    )
-}
-
 /// Points the seed node at a running peer, for when it starts empty. Returns the steps that later steps must wait for.
-///
-/// # Errors
-/// [`RefusalDraft`] if no peer is running.
+
 fn seed_from_peer(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     failed: &DeadMember<'_>,
     after: BTreeSet<StepId>,
-) -> Result<BTreeSet<StepId>, RefusalDraft> {
+) -> BTreeSet<StepId> {
     let (pool, seed) = (failed.pool, failed.address.as_str());
     let Some((live, variable)) = pool.live.zip(pool.engine().info().seed_variable) else {
-        return Ok(after);
+        return after;
     };
     if facts::membership::seed::uses_temporary_seed(input, pool) {
-        return Ok(after);
+        return after;
     }
-    let is_running =
-        |address: &&String| pool.topology.is_some_and(|topology| topology.running(address).is_ok());
-    let peer =
-        pool.addresses.iter().filter(|it| *it != seed).find(is_running).ok_or_else(|| {
-            let why = format!(
-                "its replacement must join through another {}, but none is running",
-                pool.title
-            );
-            RefusalDraft::new(why, "recover another member of this pool first")
-        })?;
+    let Some(peer) = plan.findings.merge_checked(replacements::running_peer(failed)) else {
+        return BTreeSet::new();
+    };
     let manifest = seed::with_seed_address(pool.manifest, variable, peer);
     let (object, uid) = (pool.stateful_set.clone(), live.uid().to_owned());
     let digest = fields::digest(&manifest, &live.value);
@@ -293,5 +229,5 @@ fn seed_from_peer(
         host(seed),
         host(peer)
     ));
-    Ok([id].into())
+    [id].into()
 }

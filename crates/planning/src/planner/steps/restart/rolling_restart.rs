@@ -13,8 +13,7 @@ use std::collections::BTreeSet;
 use db_engine::cluster::Role;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
-use tsinfra_model::observed::{DatabaseView, LiveObject};
-use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::step::{
     Action, Expect, MemberFilter, Risk, Step, StepId, StepName, Until,
 };
@@ -143,7 +142,7 @@ impl<'a> RollingRestart<'a> {
             if ready.is_empty() {
                 wait_rolled_out(plan, pool, pool.replicas(), NEW_TEMPLATE, before);
             } else {
-                defer_or_refuse(input, plan, cluster, pool, ready.len());
+                plan.findings.merge(rollout::defer_or_refuse(input, cluster, pool, ready.len()));
             }
             return;
         };
@@ -312,41 +311,4 @@ fn down_members<'a>(
         names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) < live_replicas)
     };
     pool.addresses.iter().filter(exists).filter(move |it| !is_serving(it)).cloned()
-}
-
-/// Returns whether this plan creates a missing StatefulSet, without which the database may be unable to recover.
-fn restores_members(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
-    let has_data = input.observed.claims_of(&pool.stateful_set).next().is_some();
-    pool.live.is_none() && (pool.role == Role::Control || has_data)
-}
-
-/// Refuses to restart running members while the topology is unknown. If this plan restores missing members, or the control members
-/// are the ones to restart, defers the restart to the next plan instead.
-fn defer_or_refuse(
-    input: &PlanInput<'_>,
-    plan: &mut PlanDraft,
-    cluster: &ClusterModel<'_>,
-    pool: &PoolModel<'_>,
-    members: usize,
-) {
-    let may_recover = cluster.pools.iter().any(|pool| restores_members(input, pool));
-    let why = match input.observed.databases.get(cluster.name) {
-        Some(DatabaseView::Unreachable { why }) if !may_recover => format!(": {why}"),
-        _ if may_recover || pool.role == Role::Control => {
-            plan.findings.note_for(
-                [&pool.stateful_set],
-                format!(
-                    "The next plan restarts {} of `{}`, once the database responds.",
-                    count(members, pool.title),
-                    pool.stateful_set.name
-                ),
-            );
-            return;
-        }
-        _ => String::new(),
-    };
-    let reason =
-        format!("cannot determine a safe restart order while the database does not respond{why}");
-    let help = "restore access to the database, or revert the change in the stack";
-    plan.findings.block(&pool.stateful_set, Rule::Quorum, reason, help);
 }

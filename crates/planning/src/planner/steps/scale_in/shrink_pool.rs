@@ -1,14 +1,14 @@
 //! Scale-in, one member at a time from the highest ordinal. Each member is drained and removed from the database, then the
 //! StatefulSet is scaled down, then the member's PVCs are deleted (safety rules 2, 6 and 7).
 
+use crate::planner::rules::membership::removals;
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tsinfra_model::k8s::fields;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::Change;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName};
-use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::wording::count;
 use tsinfra_model::world::Preview;
 
@@ -16,7 +16,6 @@ use crate::planner::draft::{PlanDraft, update_id};
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartingMember;
 use crate::planner::facts::membership::{durations, removal};
-use crate::planner::facts::objects::differences::restarts_members;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::scale_in::drain::{
     remove_one_at_a_time, {self},
@@ -32,23 +31,9 @@ pub fn steps(
     after: &BTreeSet<StepId>,
     can_empty: bool,
 ) {
-    let (name, pool) = (shrinking.cluster.name, shrinking.desired);
+    let pool = shrinking.desired;
     let Some(live) = shrinking.live else { return };
-    let restart =
-        change.fields.iter().any(|field| restarts_members(input, &pool.stateful_set, field));
-    if restart || change.operation != ChangeOperation::Update {
-        let other_change =
-            if restart { "restart the remaining members" } else { "re-create the StatefulSet" };
-        plan.findings.block(
-            input.stack.pool_address(name, &pool.name),
-            Rule::ScaleIn,
-            format!("cannot scale in and {other_change} in the same plan"),
-            format!(
-                "set nodes = {} and apply the other changes first, then scale in",
-                shrinking.current_replicas
-            ),
-        );
-    }
+    plan.findings.merge(removals::refuse_other_changes(input, shrinking, change));
     remove_one_at_a_time(input, plan, shrinking, after, can_empty, |plan, departing, after| {
         let scale_step = shrink(input, plan, shrinking, live, change, departing, after);
         let after = drain::force_delete(input, plan, shrinking, departing, [scale_step].into());

@@ -8,7 +8,6 @@ use crate::planner::model::pool::PoolModel;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 use tsinfra_model::stack::Repair;
 
@@ -52,9 +51,7 @@ pub fn add_expansion_steps(
 pub fn requested(input: &PlanInput<'_>, plan: &mut PlanDraft, sizes: &BTreeMap<ObjectKey, String>) {
     let claims = input.model.pools().flat_map(|pool| expansion::claim_sizes(input, pool));
     for claim in claims.filter_map(|it| Some(ClaimExpansion { to: sizes.get(it.key)?, ..it })) {
-        if let Some((why, help)) = claim_expansion::cannot_expand(input, &claim) {
-            plan.findings.block(claim.key, Rule::Growth, why, help);
-        }
+        plan.findings.merge(claim_expansion::check_requested(input, &claim));
         let because = "its volume is filling up";
         plan.changes.insert(claim.key.clone(), claim_expansion::change(&claim, because));
         plan.as_repair(Some(Repair::ExpandVolumes), |plan| {

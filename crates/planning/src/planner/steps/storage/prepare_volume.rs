@@ -1,13 +1,13 @@
 //! Steps that prepare the directories of local tiers. A Job runs on the node before each PersistentVolume is created, so every
 //! volume has a directory with no foreign data in it.
 
+use crate::planner::rules::storage::directories::check_pod_security;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::actions::job::NodeDirectory;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Risk, StepId, StepName, Until};
 use tsinfra_model::stack::PrepareMode;
 use tsinfra_model::wording::count;
@@ -22,11 +22,6 @@ use crate::planner::steps::storage::helper_job::HelperJob;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 const MAX_COMMANDS: usize = 6;
-
-const POD_SECURITY_LABEL: &str = "pod-security.kubernetes.io/enforce";
-
-/// The Pod Security level that `hostPath` volumes require.
-const REQUIRED_LEVEL: &str = "privileged";
 
 /// Adds a Job that prepares the directory of each new local volume, and a wait for all directories of each tier. Returns the
 /// Jobs, and the last step for each volume.
@@ -58,12 +53,12 @@ pub fn steps(
     }
     if let Some(first) = volumes.values().next() {
         let tier = labels::tier_of(&first.manifest).unwrap_or_default();
-        check_pod_security(input, plan, tier, volumes.len(), "prepare", || {
+        plan.findings.merge(check_pod_security(input, tier, volumes.len(), "prepare", || {
             format!(
                 "remove `prepare` and create the directories manually: {}",
                 manual_commands(volumes.values())
             )
-        });
+        }));
     }
     (volumes.into_values().map(|preparation| preparation.job).collect(), last_steps)
 }
@@ -118,37 +113,4 @@ fn manual_commands<'a>(preparations: impl Iterator<Item = &'a PreparationJob>) -
         commands.push(format!("and likewise on {}", count(more, "more node")));
     }
     commands.join(", ")
-}
-
-/// Refuses a storage tier if the namespace's Pod Security label forbids its hostPath Jobs, and otherwise adds a note. A
-/// cluster-wide restriction is detected only when the apply waits for a Job.
-pub fn check_pod_security(
-    input: &PlanInput<'_>,
-    plan: &mut PlanDraft,
-    tier: &str,
-    jobs: usize,
-    operation: &str,
-    manual_fix: impl FnOnce() -> String,
-) {
-    let name = &input.stack.namespace;
-    let live = input.observed.objects.get(&ObjectKey::cluster_scoped(Kind::Namespace, name));
-    match live.and_then(|live| live.label(POD_SECURITY_LABEL)) {
-        None | Some(REQUIRED_LEVEL) => plan.findings.note(format!(
-            "{} hostPath directories to {operation} them. A hostPath mount requires Pod Security level `{REQUIRED_LEVEL}` in \
-             namespace `{name}`.",
-            match jobs {
-                1 => "1 Job mounts".to_owned(),
-                jobs => format!("{jobs} Jobs mount"),
-            },
-        )),
-        Some(level) => plan.findings.block(
-            input.stack.tier_address(tier),
-            Rule::PodSecurity,
-            format!(
-                "namespace `{name}` enforces Pod Security level `{level}`, but the Jobs that {operation} directories \
-                 require `{REQUIRED_LEVEL}`"
-            ),
-            format!("{}. Alternatively, label the namespace {POD_SECURITY_LABEL}={REQUIRED_LEVEL}", manual_fix()),
-        ),
-    }
 }

@@ -2,13 +2,13 @@
 //!
 //! The StorageClass comes last. Until then it differs from the tier, so the next plan continues an interrupted change.
 
+use crate::planner::rules::storage::reclaim;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_TIER, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::volume::held_claim_uid;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 use tsinfra_model::stack::{Reclaim, Tier};
@@ -18,7 +18,6 @@ use crate::planner::draft::{PlanDraft, create_id, delete_id};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::steps::repairs;
 use crate::planner::steps::teardown::remove::delete_step;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
@@ -57,7 +56,7 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a Object
         }
         patches.extend(patched);
         if tier.reclaim == Reclaim::Delete {
-            require_consent(input, plan, &address.to_string());
+            plan.findings.merge(reclaim::check_change_to_delete(input, &address.to_string()));
         }
         let live = input.observed.objects.get(&class).filter(|_| !is_recreated);
         let deletes = live.is_some_and(|live| live.as_class().reclaim_policy() != Some("Retain"));
@@ -151,20 +150,4 @@ fn recreate_class(
         Step::immediate(action, title, because, [delete_id(class)].into(), API_TIMEOUT_SECONDS);
     let expects = vec![Expect::Gone { object: class.clone() }];
     plan.add_step(create_id(class), Step { expects, ..step });
-}
-
-fn require_consent(input: &PlanInput<'_>, plan: &mut PlanDraft, tier: &str) {
-    if input.consents.contains(tier) {
-        plan.findings.used_consents.insert(tier.to_owned());
-        plan.findings.note(format!(
-            "Warning: possible data loss. From now on, `destroy` and scale-in delete the data on the volumes of {tier}."
-        ));
-        return;
-    }
-    let refusal = RefusalDraft::new(
-        "possible data loss: this plan changes `reclaim` from `retain` to `delete`, so `destroy` and scale-in would \
-         delete the data on the tier's volumes",
-        format!("set `reclaim = \"retain\"`, or confirm with --consent {tier}"),
-    );
-    plan.findings.refuse(tier, Rule::Consent, refusal.with_consents([tier]));
 }

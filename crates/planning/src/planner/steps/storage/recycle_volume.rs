@@ -1,6 +1,7 @@
 //! Recycles released local volumes: a Job wipes the directory, and the volume is re-created. A volume is recycled only if the
 //! user consents, a member needs the volume, and its data is no longer in use (safety rules 7 and 8).
 
+use crate::planner::rules::storage::directories::check_pod_security;
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::ObjectKey;
@@ -15,7 +16,7 @@ use crate::planner::facts::storage::free_volumes;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::storage::released_volumes;
 use crate::planner::steps::storage::helper_job::HelperJob;
-use crate::planner::steps::storage::prepare_volume::{check_pod_security, directory_job};
+use crate::planner::steps::storage::prepare_volume::directory_job;
 use crate::planner::steps::teardown::remove::delete_step;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
@@ -25,10 +26,10 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> BTreeSet<ObjectKey>
     let jobs: BTreeSet<ObjectKey> =
         volumes.iter().filter_map(|(volume, tier)| recycle(input, plan, volume, tier)).collect();
     if let Some((_, tier)) = volumes.first() {
-        check_pod_security(input, plan, &tier.name, jobs.len(), "wipe", || {
+        plan.findings.merge(check_pod_security(input, &tier.name, jobs.len(), "wipe", || {
             let volumes: Vec<&ObjectKey> = volumes.iter().map(|(volume, _)| *volume).collect();
             released_volumes::manual_help(input, &volumes)
-        });
+        }));
     }
     jobs
 }

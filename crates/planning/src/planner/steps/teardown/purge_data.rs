@@ -4,15 +4,12 @@
 //! Kubernetes 1.36.3), and the volume is deleted with it. So the plan first retains each volume, then deletes its PVC, and purges
 //! the volumes in separate steps once all PVCs are gone.
 
+use crate::planner::rules::storage::reclaim;
 use std::collections::{BTreeMap, BTreeSet};
 
-use tsinfra_model::k8s::object::{Kind, LABEL_TIER, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::PlanPurpose;
-use tsinfra_model::plan::actions::volume::held_claim_uid;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Expect, Step, StepId, Until};
-use tsinfra_model::stack::Reclaim;
 
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::databases::database;
@@ -43,24 +40,7 @@ pub fn keep_volume(
     why: &str,
 ) {
     let Some((volume, volume_live)) = claims::volume_of(input, live) else { return };
-    // In an apply, `reclaim_policy` sets the volumes of such a tier to `Retain` first.
-    let tier = live.label(LABEL_TIER).and_then(|tier| input.stack.storage.get(tier));
-    let is_patched = input.purpose() == PlanPurpose::Apply
-        && held_claim_uid(&volume_live.value).is_none()
-        && tier.is_some_and(|tier| {
-            tier.reclaim == Reclaim::Retain
-                && !tier.is_local()
-                && live.as_volume().class_name() == Some(&input.stack.storage_class(tier))
-        });
-    if volume_live.as_volume().reclaim_policy() == Some("Delete") && !is_patched {
-        let reason = format!(
-            "data loss: deleting this PVC would also delete volume {}, and {why}",
-            volume.name
-        );
-        let help =
-            format!("set persistentVolumeReclaimPolicy: Retain on {volume}, then plan again");
-        plan.findings.block(claim, Rule::Reclaim, reason, help);
-    }
+    plan.findings.merge(reclaim::check_kept_volume(input, claim, live, why));
     keep(plan, volume, volume_live, why);
 }
 
