@@ -46,9 +46,9 @@ pub fn cluster_restore<'a>(input: &PlanInput<'a>, name: &str) -> ClusterRestore<
         }
         (Some(source), _) if is_new() => ClusterRestore::Due(source, RestoreTarget::New),
         (Some(source), true) => ClusterRestore::Due(source, RestoreTarget::Resumed),
-        (None, true) if !is_new() => ClusterRestore::Abandoned {
-            is_confirmed: input.consents.contains(&skip_consent(input, name)),
-        },
+        (None, true) if !is_new() => {
+            ClusterRestore::Abandoned { is_confirmed: input.has_consent(skip_consent(input, name)) }
+        }
         _ => ClusterRestore::None,
     }
 }

@@ -28,7 +28,7 @@ pub const ALL_POOLS: &str = "all";
 
 /// Returns the release that a cluster runs after the apply: the one in `image.tag`, or else `version`.
 pub fn release<'a>(input: &PlanInput<'_>, cluster: &'a Cluster) -> &'a str {
-    let is_own_number = input.consents.contains(&tag_consent(input, cluster));
+    let is_own_number = input.has_consent(tag_consent(input, cluster));
     tagged_release(input, cluster).filter(|_| !is_own_number).unwrap_or(&cluster.version)
 }
 

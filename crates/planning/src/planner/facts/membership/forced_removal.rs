@@ -40,7 +40,7 @@ pub fn forced_removal(
 
     let consent = |database: &String| database_consent(input.stack, &cluster.name, database);
     let consents: Vec<String> = sole_replicas().map(|(database, _)| consent(database)).collect();
-    let has_consent = consents.iter().all(|consent| input.consents.contains(consent));
+    let has_consent = consents.iter().all(|consent| input.has_consent(consent));
     Ok(ForcedRemoval {
         statement,
         engine: cluster.engine,

@@ -25,7 +25,7 @@ pub fn has_leftover_data(input: &PlanInput<'_>, pool: &DesiredPool, ordinal: u32
         let exists = input.observed.objects.contains_key(&claim);
         let item = inventory.items.get(&claim).filter(|_| !exists);
         let volume = item.and_then(|item| leftover_volume(input, &claim, item));
-        volume.is_some_and(|volume| !input.consents.contains(&volume.to_string()))
+        volume.is_some_and(|volume| !input.has_consent(volume))
     })
 }
 

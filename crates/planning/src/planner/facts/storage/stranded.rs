@@ -98,9 +98,7 @@ pub struct StrandedCluster<'a> {
 pub fn clusters<'a>(input: &PlanInput<'a>) -> (Vec<StrandedCluster<'a>>, Vec<StrandedVolume<'a>>) {
     let (mut by_cluster, mut unknown) = (BTreeMap::<&str, Vec<_>>::new(), Vec::new());
     // The user has agreed to wipe the consented volumes.
-    for volume in
-        volumes(input).into_iter().filter(|it| !input.consents.contains(&it.key.to_string()))
-    {
+    for volume in volumes(input).into_iter().filter(|it| !input.has_consent(it.key)) {
         let Some(set) = input.stack.names.set_of_claim(&volume.claim) else { continue };
         let by_name = || {
             let names = input.stack.names.possible_clusters(&set);
@@ -192,8 +190,7 @@ fn pick<'a>(
         let mut wanted = candidates.iter().filter(|it| is_wanted(it));
         wanted.next().filter(|_| wanted.next().is_none()).cloned()
     };
-    let is_named =
-        |it: &StrandedVolume<'a>| input.consents.contains(&volume_consent(model, &it.key.name));
+    let is_named = |it: &StrandedVolume<'a>| input.has_consent(volume_consent(model, &it.key.name));
     if candidates.iter().any(is_named) {
         return only(&is_named);
     }

@@ -138,13 +138,13 @@ impl<'a> Colocation<'a> {
         let consents =
             self.groups.iter().map(|(it, _)| consent_address(input.stack, self.cluster, *it));
         let consents: Vec<String> = consents.collect();
-        found.used_consents.extend(consents.iter().cloned());
+        let given = consents.iter().filter(|consent| found.use_consent(input, consent)).count();
         let ((because, fix), domain) = (self.cause.describe(), domain_name(*widest));
         let reason = format!(
             "risk of data loss or downtime if one {domain} fails. {}, because {because}",
             capitalized(&self.effect(input))
         );
-        if consents.iter().all(|consent| input.consents.contains(consent)) {
+        if given == consents.len() {
             let cluster = input.stack.cluster_address(self.cluster);
             self.note(input, found, format!("Warning: {cluster} is at {reason}."));
             return Ok(());

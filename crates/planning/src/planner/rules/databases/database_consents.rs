@@ -106,18 +106,15 @@ fn require_consent(
     // While a failed member has the only replica of a vgroup, the database's address confirms that loss and nothing else.
     let specific = format!("{address}.{key}");
     let is_taken = forced_removal::is_data_loss_consent(input, address);
-    let consent = if is_taken || input.consents.contains(&specific) { &specific } else { address };
-    if input.consents.contains(consent) {
-        found.used_consents.insert(consent.to_owned());
-        return;
-    }
+    let consent = if is_taken || input.has_consent(&specific) { &specific } else { address };
+
     let is_protected = ownership::is_protected(input, &cluster.name);
     let rule = if is_protected { Rule::Protected } else { Rule::Consent };
     let refusal = RefusalDraft::new(
         format!("data loss: {loss}"),
         format!("revert `{key}`, or confirm with --consent {consent}"),
     );
-    found.refuse(address, rule, refusal.with_consents([consent]));
+    found.require_consent(input, consent, address, rule, refusal);
 }
 
 fn check_fewer_replicas(
@@ -135,11 +132,15 @@ fn check_fewer_replicas(
     };
     let reason =
         format!("this plan reduces database `{database}` from {from} replicas to {to}. {risk}");
-    if input.consents.contains(&consent) {
-        found.note(format!("Warning: {reason}."));
-        found.used_consents.insert(consent);
-        return;
-    }
+
     let help = format!("revert the number of replicas, or confirm with --consent {consent}");
-    found.refuse(address, Rule::Consent, RefusalDraft::new(reason, help).with_consents([consent]));
+    if found.require_consent(
+        input,
+        &consent,
+        address,
+        Rule::Consent,
+        RefusalDraft::new(&reason, help),
+    ) {
+        found.note(format!("Warning: {reason}."));
+    }
 }

@@ -132,10 +132,7 @@ fn check_unclean_stops(
         "{}, and this plan deletes replicas that may hold the only copy of those rows",
         describe(&used)
     );
-    if input.consents.contains(&consent) {
-        found.used_consents.insert(consent);
-        return Some(format!("Warning: possible data loss. {problem}."));
-    }
+
     let repair = if topology.all_running() {
         "run `tsinfra repair STACK` first"
     } else {
@@ -143,8 +140,8 @@ fn check_unclean_stops(
     };
     let help = format!("{repair}, or accept the data loss with --consent {consent}");
     let refusal = RefusalDraft::new(format!("possible data loss: {problem}"), help);
-    found.refuse(address, Rule::UncleanStop, refusal.with_consents([consent]));
-    None
+    let is_accepted = found.require_consent(input, &consent, address, Rule::UncleanStop, refusal);
+    is_accepted.then(|| format!("Warning: possible data loss. {problem}."))
 }
 
 /// The statements that copy every row of some members' region groups to every replica.

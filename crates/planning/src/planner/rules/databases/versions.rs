@@ -57,15 +57,13 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
         "{title}s of versions {from} and {to} are incompatible, so all members restart at once. The database is down \
          until a majority of the members are running again"
     );
-    if input.consents.contains(&address.to_string()) {
+
+    let help = format!(
+        "confirm with --consent {address} during a maintenance window, or stay within the current release series"
+    );
+    let refusal = RefusalDraft::new(format!("downtime: {downtime}"), help);
+    if found.require_consent(input, &address.to_string(), address, Rule::Upgrade, refusal) {
         found.note(format!("Warning: downtime. In {address}, {downtime}."));
-    } else {
-        let help = format!(
-            "confirm with --consent {address} during a maintenance window, or stay within the current release series"
-        );
-        let refusal =
-            RefusalDraft::new(format!("downtime: {downtime}"), help).with_consents([&address]);
-        found.refuse(&address, Rule::Upgrade, refusal);
     }
     found
 }
@@ -77,10 +75,7 @@ fn check_offline_downgrade(input: &PlanInput<'_>, found: &mut Findings, cluster:
     let is_older = |ran: &&str| version_numbers(release) < version_numbers(ran);
     let Some(ran) = versions::newest_started(input, &cluster.name).filter(is_older) else { return };
     let address = input.stack.cluster_address(&cluster.name).to_string();
-    if input.consents.contains(&address) {
-        found.used_consents.insert(address);
-        return;
-    }
+
     let why = format!(
         "the members were started with version {ran} and do not respond. Version {release} may not be able to read the \
          data that they wrote"
@@ -88,8 +83,8 @@ fn check_offline_downgrade(input: &PlanInput<'_>, found: &mut Findings, cluster:
     let help = format!(
         "set version = \"{ran}\" or later. If {ran} never worked, confirm the downgrade with --consent {address}"
     );
-    let refusal = RefusalDraft::new(why, help).with_consents([&address]);
-    found.refuse(&address, Rule::Downgrade, with_tag_help(input, cluster, refusal));
+    let refusal = with_tag_help(input, cluster, RefusalDraft::new(why, help));
+    found.require_consent(input, &address, &address, Rule::Downgrade, refusal);
 }
 
 /// Checks a cluster's version change. A downgrade is refused, because the older version may not read the existing data.
@@ -128,13 +123,11 @@ pub fn check_upgrade(input: &PlanInput<'_>, cluster: &Cluster, from: &str) -> Fi
                 with_tag_help(input, cluster, unsupported.into()),
             );
         }
-        Err(UpgradeError::NeedsPreparation(_)) if input.consents.contains(&address) => {
-            found.used_consents.insert(address);
-        }
+
         Err(UpgradeError::NeedsPreparation(unsupported)) => {
             let help = format!("{}. Then confirm with --consent {address}", unsupported.help);
-            let refusal = RefusalDraft::new(unsupported.reason, help).with_consents([&address]);
-            found.refuse(&address, Rule::Upgrade, refusal);
+            let refusal = RefusalDraft::new(unsupported.reason, help);
+            found.require_consent(input, &address, &address, Rule::Upgrade, refusal);
         }
     }
     found
@@ -155,7 +148,7 @@ pub fn refuse_older(input: &PlanInput<'_>, cluster: &Cluster, than: &str, why: S
 fn warn_tag_mismatch(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluster) {
     let Some(tagged) = versions::tagged_release(input, cluster) else { return };
     if tagged != versions::release(input, cluster) {
-        found.used_consents.insert(versions::tag_consent(input, cluster));
+        found.use_consent(input, &versions::tag_consent(input, cluster));
         return;
     }
     found.note(format!(

@@ -91,15 +91,13 @@ pub fn require_consent(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, why: &
         "{why}, so tsinfra cannot wait for the replicas to catch up. Some rows may be on only one volume until the \
          cluster runs again"
     );
-    if input.consents.contains(&consent) {
+
+    let help = format!(
+        "recover the cluster first (see `tsinfra status STACK`), or stop it anyway with --consent {consent}"
+    );
+    let refusal = RefusalDraft::new(&problem, help);
+    if found.require_consent(input, &consent, address, Rule::Stopped, refusal) {
         found.note(format!("Warning: in {address}, {problem}."));
-        found.used_consents.insert(consent);
-    } else {
-        let help = format!(
-            "recover the cluster first (see `tsinfra status STACK`), or stop it anyway with --consent {consent}"
-        );
-        let refusal = RefusalDraft::new(problem, help).with_consents([consent]);
-        found.refuse(address, Rule::Stopped, refusal);
     }
     found
 }

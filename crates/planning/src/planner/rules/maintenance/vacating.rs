@@ -290,13 +290,11 @@ fn require_consent(
     let reason = format!(
         "risk of data loss or downtime if one {place} fails. Kubernetes may make {name} share a {place} with another {title}"
     );
-    if input.consents.contains(&consent) {
+
+    let help = format!("{fix}, or accept the risk with --consent {consent}");
+    let (address, refusal) = (&resident.cluster.address, RefusalDraft::new(&reason, help));
+    if found.require_consent(input, &consent, address, Rule::Placement, refusal) {
         found.note(format!("Warning: {reason}."));
-        found.used_consents.insert(consent);
-    } else {
-        let help = format!("{fix}, or accept the risk with --consent {consent}");
-        let refusal = RefusalDraft::new(reason, help).with_consents([consent]);
-        found.refuse(&resident.cluster.address, Rule::Placement, refusal);
     }
     found
 }

@@ -206,7 +206,7 @@ fn check_conflicts(
     key: &ObjectKey,
     conflicts: &[(String, String)],
 ) {
-    let consented = input.consents.contains(&key.to_string());
+    let consented = input.has_consent(key);
     let taken = field_managers::can_take_over(conflicts, consented);
     for (manager, field) in conflicts {
         found.conflicts.insert(FieldConflict {

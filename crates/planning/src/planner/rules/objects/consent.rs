@@ -50,11 +50,10 @@ pub fn warn_unused(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
 pub fn check_protection(input: &PlanInput<'_>, cluster: &str) -> Findings {
     let mut found = Findings::default();
     let address = input.stack.cluster_address(cluster).to_string();
-    if ownership::is_protected(input, cluster) && !input.consents.contains(&address) {
+    if ownership::is_protected(input, cluster) {
         let help = format!("apply `protect = false` first, or confirm with --consent {address}");
-        let refusal = RefusalDraft::new("the cluster has deletion protection enabled", help)
-            .with_consents([&address]);
-        found.refuse(&address, Rule::Protected, refusal);
+        let refusal = RefusalDraft::new("the cluster has deletion protection enabled", help);
+        found.require_consent(input, &address, &address, Rule::Protected, refusal);
     }
     found
 }
@@ -88,37 +87,36 @@ fn describe_destroy_impact(input: &PlanInput<'_>, cluster: &str) -> String {
 }
 
 /// Refuses to delete the data of a cluster without consent.
-pub fn consent(input: &PlanInput<'_>, cluster: &str) -> Findings {
+pub fn check_deletion(input: &PlanInput<'_>, cluster: &str) -> Findings {
     let mut found = Findings::default();
     let address = input.stack.cluster_address(cluster).to_string();
-    if !input.consents.contains(&address) {
-        let impact = describe_destroy_impact(input, cluster);
-        let refusal = match input.purpose() {
-            PlanPurpose::Destroy => RefusalDraft::new(
-                format!(
-                    "{impact}. This file {}, but the cluster belongs to stack `{}`",
-                    if input.stack.clusters.contains_key(cluster) {
-                        "declares the cluster with a different engine"
-                    } else {
-                        "does not declare the cluster"
-                    },
-                    input.stack.name
-                ),
-                format!(
-                    "if another file uses the same stack name, add --exclude {address} and change `name` in one of the \
+
+    let impact = describe_destroy_impact(input, cluster);
+    let refusal = match input.purpose() {
+        PlanPurpose::Destroy => RefusalDraft::new(
+            format!(
+                "{impact}. This file {}, but the cluster belongs to stack `{}`",
+                if input.stack.clusters.contains_key(cluster) {
+                    "declares the cluster with a different engine"
+                } else {
+                    "does not declare the cluster"
+                },
+                input.stack.name
+            ),
+            format!(
+                "if another file uses the same stack name, add --exclude {address} and change `name` in one of the \
                      files. To destroy the cluster, confirm with --consent {address}"
-                ),
             ),
-            _ => RefusalDraft::new(
-                format!("{impact}. The stack no longer declares the cluster"),
-                format!(
-                    "if you renamed the cluster, add a [[moved]] block. Otherwise, add the cluster back to the stack, \
+        ),
+        _ => RefusalDraft::new(
+            format!("{impact}. The stack no longer declares the cluster"),
+            format!(
+                "if you renamed the cluster, add a [[moved]] block. Otherwise, add the cluster back to the stack, \
                      or confirm with --consent {address}"
-                ),
             ),
-        };
-        found.refuse(&address, Rule::Consent, refusal.with_consents([&address]));
-    }
+        ),
+    };
+    found.require_consent(input, &address, &address, Rule::Consent, refusal);
     found
 }
 

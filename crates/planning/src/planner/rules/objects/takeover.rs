@@ -86,12 +86,8 @@ fn check_owners(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
             }
         };
         let consent = owner.address();
-        if input.consents.contains(&consent) {
-            found.used_consents.insert(consent);
-        } else {
-            let refusal = RefusalDraft::new(reason, format!("confirm with --consent {consent}"));
-            found.refuse(&address, Rule::Consent, refusal.with_consents([&consent]));
-        }
+        let refusal = RefusalDraft::new(reason, format!("confirm with --consent {consent}"));
+        found.require_consent(input, &consent, &address, Rule::Consent, refusal);
     }
     found
 }

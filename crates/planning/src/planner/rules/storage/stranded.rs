@@ -25,7 +25,7 @@ pub enum StrandedChoice {
 }
 
 pub fn choice(input: &PlanInput<'_>, cluster: &StrandedCluster<'_>) -> StrandedChoice {
-    let has = |choice: &str| input.consents.contains(&consent(cluster.model, choice));
+    let has = |choice: &str| input.has_consent(consent(cluster.model, choice));
     let can_rebind =
         !cluster.current.is_empty() && (cluster.gaps.is_empty() || has(REBIND_INCOMPLETE));
     match (has(REBIND) || has(REBIND_INCOMPLETE), has(START_EMPTY)) {

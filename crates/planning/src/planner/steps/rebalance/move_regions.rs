@@ -222,7 +222,7 @@ pub fn steps(
     let mut queues = MoveQueues::new(after, cluster.engine.info().max_concurrent_moves);
     let round = |indexes: &Vec<usize>| indexes.iter().map(|it| moving.moves[*it].round).min();
     let is_checked =
-        |domain| !input.consents.contains(&consent_address(input.stack, cluster.name, domain));
+        |domain| !input.has_consent(consent_address(input.stack, cluster.name, domain));
     let nodes = is_checked(FailureDomain::Host);
     let zones = is_checked(FailureDomain::Zone) && Separation::widest(layout) == Separation::Zones;
     let mut groups = filling.by_group();

@@ -40,7 +40,7 @@ pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft) {
                 input.observed.inventory.as_ref().and_then(|it| it.clusters.get(cluster)?.engine);
             let declared = input.stack.clusters.get(cluster).map(|it| it.engine);
             if declared.is_none() || recorded.is_some_and(|it| Some(it) != declared) {
-                plan.findings.merge(consent::consent(input, cluster));
+                plan.findings.merge(consent::check_deletion(input, cluster));
             }
         }
     }
@@ -83,7 +83,7 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         undeclared.iter().filter_map(|(_, live)| undeclared_cluster(live)).collect();
     for cluster in &clusters {
         plan.findings.merge(consent::check_protection(input, cluster));
-        plan.findings.merge(consent::consent(input, cluster));
+        plan.findings.merge(consent::check_deletion(input, cluster));
         delete_cluster(input, plan, cluster, "the stack no longer declares its cluster");
     }
     let because = "the stack no longer declares it";

@@ -58,7 +58,7 @@ pub fn has_all_volumes_on_node(input: &PlanInput<'_>, declared: &Pool, volume: &
         .map(|it| it.node);
     let all = group_by_node(input, &local, &|input, tier| {
         let mut all = free_volumes::recyclable(input, tier);
-        all.retain(|key| input.consents.contains(&key.to_string()));
+        all.retain(|key| input.has_consent(key));
         all.extend(free_volumes::unused(input, tier));
         all
     });

@@ -73,8 +73,7 @@ impl<'a> TierVolumes<'a> {
     pub fn recycled(&self, input: &PlanInput<'_>, tier: &Tier) -> Vec<&'a ObjectKey> {
         let mut consented = self.released.clone();
         consented.retain(|key| {
-            input.consents.contains(&key.to_string())
-                && recycling::why_not_wipeable(input, tier, key).is_none()
+            input.has_consent(key) && recycling::why_not_wipeable(input, tier, key).is_none()
         });
         if consented.is_empty() {
             return consented;
