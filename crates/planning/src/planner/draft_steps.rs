@@ -150,7 +150,7 @@ impl DraftSteps {
         let mut kept: BTreeSet<StepId> = required.difference(&skipped).cloned().collect();
         kept.extend(all.keys().cloned());
         let mut dependents: BTreeMap<StepId, usize> = BTreeMap::new();
-        for id in all.values().flat_map(|(_, after)| after).filter(|it| milestones.contains_key(it))
+        for id in all.values().flat_map(|(_, after)| after).filter(|id| milestones.contains_key(id))
         {
             *dependents.entry(id.clone()).or_default() += 1;
         }
@@ -166,7 +166,7 @@ impl DraftSteps {
             }
         }
         let build = |(id, (step, mut after)): (StepId, StepEntry)| {
-            let more: Vec<_> = after.iter().filter_map(|it| inherited.get(it)).flatten().collect();
+            let more: Vec<_> = after.iter().filter_map(|id| inherited.get(id)).flatten().collect();
             after.retain(|before| kept.contains(before));
             after.extend(more.into_iter().cloned());
             (id, Step { after, ..step })

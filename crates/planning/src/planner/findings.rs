@@ -86,7 +86,7 @@ impl Findings {
     /// Adds a refusal that may offer consents or a fix for a member.
     pub fn refuse(&mut self, address: impl ToString, rule: Rule, refusal: RefusalDraft) {
         let RefusalDraft { reason, help, consents, remedy } = refusal;
-        if let Some((member, fix)) = remedy.map(|it| *it) {
+        if let Some((member, fix)) = remedy.map(|remedy| *remedy) {
             let refused = (rule == Rule::Replace).then(|| reason.clone());
             self.refused_remedies.insert(member, Remedy { fix, refused });
         }

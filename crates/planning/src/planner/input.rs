@@ -42,7 +42,8 @@ impl PlanInput<'_> {
 
     /// The pods of the members that the user has declared permanently lost, with `tsinfra replace` or `--consent Pod/...`.
     pub fn declared_lost(&self) -> BTreeSet<ObjectKey> {
-        let consented = self.consents.iter().filter_map(|it| it.parse::<ObjectKey>().ok());
+        let consented =
+            self.consents.iter().filter_map(|consent| consent.parse::<ObjectKey>().ok());
         let mut pods: BTreeSet<ObjectKey> = consented.filter(|key| key.kind == Kind::Pod).collect();
         pods.extend(self.operation.replaced_pod().cloned());
         pods

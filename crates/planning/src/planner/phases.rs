@@ -63,8 +63,9 @@ fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     // An interrupted scale-in comes first: a new one reuses its steps for the members that have already stopped.
     let kept_members = leftover_claims::clean_up(input, plan);
     let replacement = MemberReplacement::find(input);
-    let evacuations: Vec<Option<EvacuationForecast>> =
-        clusters().map(|it| change_cluster(input, plan, it, replacement.as_ref())).collect();
+    let evacuations: Vec<Option<EvacuationForecast>> = clusters()
+        .map(|cluster| change_cluster(input, plan, cluster, replacement.as_ref()))
+        .collect();
     // The member being replaced may be waiting for a wiped volume.
     let mut jobs = recycle_volume::steps(input, plan);
     replace_member::unmark_recovered_claims(input, plan);
@@ -79,7 +80,8 @@ fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     // A Job of an earlier run may still be working in a directory.
     let leftovers = helper_job::delete_leftovers(input, plan, &jobs);
     let desired = input.desired.objects.keys();
-    let users = desired.filter(|it| matches!(it.kind, Kind::PersistentVolume | Kind::StatefulSet));
+    let users =
+        desired.filter(|key| matches!(key.kind, Kind::PersistentVolume | Kind::StatefulSet));
     plan.steps.order_after(users.flat_map(reconcile_ids), leftovers);
     delete_objects::delete_undeclared(input, plan);
     // The reclaim policy decides whether the deletion of a PVC also deletes its data.
@@ -123,17 +125,17 @@ fn store_stack_first(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         return;
     }
     let own: BTreeSet<ObjectKey> = unattended::keys(input.stack).collect();
-    let permissions = own.iter().filter(|it| **it != cron_job).flat_map(after_reconcile);
+    let permissions = own.iter().filter(|key| **key != cron_job).flat_map(after_reconcile);
     plan.steps.order_after(reconcile_ids(&cron_job), permissions);
     let is_later = |step: &Step| {
         !step.is_passive()
             && !step
                 .action
                 .object()
-                .is_some_and(|it| own.contains(it) || it.kind == Kind::Namespace)
+                .is_some_and(|key| own.contains(key) || key.kind == Kind::Namespace)
     };
     let later: Vec<StepId> =
-        plan.steps.all().filter(|(_, it)| is_later(it)).map(|(id, _)| id.clone()).collect();
+        plan.steps.all().filter(|(_, step)| is_later(step)).map(|(id, _)| id.clone()).collect();
     plan.steps.order_after(later, after_reconcile(&cron_job));
 }
 
@@ -190,7 +192,7 @@ fn change_cluster(
     }
     plan.findings.merge(versions::check(input, cluster));
     let evacuation = redistribute::forecast_evacuation(input, plan, cluster);
-    let can_empty = evacuation.as_ref().is_some_and(|it| it.can_empty);
+    let can_empty = evacuation.as_ref().is_some_and(|forecast| forecast.can_empty);
     let retired = if retired_pools::is_deferred(input, cluster) {
         Vec::new()
     } else {
@@ -198,8 +200,10 @@ fn change_cluster(
     };
     let retiring: Vec<ShrinkingPool<'_>> =
         retired.iter().filter_map(|pool| ShrinkingPool::new(input, cluster, pool)).collect();
-    let replacement = replacement.filter(|it| it.failed.cluster.name == cluster.name);
-    let mut reserved = replacement.map(|it| it.reserved_ids(plan)).unwrap_or_default();
+    let replacement =
+        replacement.filter(|replacement| replacement.failed.cluster.name == cluster.name);
+    let mut reserved =
+        replacement.map(|replacement| replacement.reserved_ids(plan)).unwrap_or_default();
     reserved.extend(impossible_waits(input, cluster, &retiring));
     if cluster.pools.iter().any(|pool| is_touched(input, plan, pool)) {
         change_pools(input, plan, cluster, &reserved, can_empty);
@@ -256,7 +260,8 @@ fn impossible_waits<'a>(
 ) -> BTreeSet<StepId> {
     let is_forced = shrinking.into_iter().any(|pool| drain::forces_removal(input, pool));
     let failed = cluster.pools.iter().filter(|pool| {
-        is_forced && (0..pool.replicas()).any(|it| nodes::is_lost_with_node(input, pool, it))
+        is_forced
+            && (0..pool.replicas()).any(|ordinal| nodes::is_lost_with_node(input, pool, ordinal))
     });
     failed
         .flat_map(|pool| [ready_id(&pool.stateful_set), join_id(cluster.name, &pool.name)])
@@ -286,9 +291,9 @@ fn finish_interrupted(
     for (index, restart) in restarts.iter().enumerate() {
         let shared = shared_idle_wait(input, cluster.name, restarts[index + 1..].iter());
         plan.steps.reserve(reserved.iter().cloned().chain(shared).collect());
-        let earlier = restarts[..index].iter().filter(|it| it.can_run());
-        let peers = earlier.filter(|it| are_peers(cluster, restart.pool, it.pool));
-        let ready = peers.map(|it| ready_id(&it.pool.stateful_set).if_planned());
+        let earlier = restarts[..index].iter().filter(|other| other.can_run());
+        let peers = earlier.filter(|other| are_peers(cluster, restart.pool, other.pool));
+        let ready = peers.map(|peer| ready_id(&peer.pool.stateful_set).if_planned());
         restart.steps(input, plan, ready.chain([login_id(cluster.name)]).collect());
     }
     plan.steps.reserve(reserved.clone());
@@ -311,7 +316,7 @@ fn change_pools(
     let lacking = cluster
         .pools
         .iter()
-        .filter(|it| !quorum::members_to_restore(input, cluster.name, it).is_empty());
+        .filter(|pool| !quorum::members_to_restore(input, cluster.name, pool).is_empty());
     let lacking: BTreeSet<&ObjectKey> = lacking.map(|pool| &pool.stateful_set).collect();
     let lacks_members = |pool: &PoolModel<'_>| lacking.contains(&pool.stateful_set);
     let is_unstable = |pool: &&PoolModel<'_>| {
@@ -320,8 +325,9 @@ fn change_pools(
             || lacks_members(pool)
     };
     let recovering: Vec<&PoolModel<'_>> = cluster.pools.iter().filter(is_unstable).collect();
-    let is_recovering =
-        |pool: &PoolModel<'_>| recovering.iter().any(|it| it.stateful_set == pool.stateful_set);
+    let is_recovering = |pool: &PoolModel<'_>| {
+        recovering.iter().any(|other| other.stateful_set == pool.stateful_set)
+    };
     let at_once = needs_full_restart(input, cluster.name);
     let pools = members::pools_in_change_order(input, cluster);
     let operations: Vec<PoolOperation<'_>> =
@@ -352,17 +358,18 @@ fn change_pools(
         });
         // A scale-in follows all other changes and statements, so that its data can move to the new members.
         let shrinks = members::shrinks(input, pool);
-        let changed = pools[..index].iter().filter(|it| shrinks && is_touched(input, plan, it));
+        let changed =
+            pools[..index].iter().filter(|other| shrinks && is_touched(input, plan, other));
         let mut after = after_namespace(&pool.stateful_set);
         after.extend([login_id(cluster.name), split_id(cluster.name)]);
         if shrinks {
             after.extend(waits::last_statements(plan, cluster.name));
         }
         // No pod may start with the previous certificates.
-        let secrets = pool.dependencies.iter().filter(|it| it.kind == Kind::Secret);
+        let secrets = pool.dependencies.iter().filter(|key| key.kind == Kind::Secret);
         after.extend(secrets.flat_map(after_reconcile));
         if !at_once {
-            after.extend(earlier.chain(awaited).chain(changed).flat_map(|it| join_steps(it)));
+            after.extend(earlier.chain(awaited).chain(changed).flat_map(|other| join_steps(other)));
             // Members cannot start without their Services, Secrets and volumes.
             after.extend(pool.dependencies.iter().flat_map(after_reconcile));
             let tiers = pool.tiers.iter().map(|tier| StepId::from(StepName::Volumes(tier)));
@@ -447,7 +454,8 @@ fn prepare_directories(input: &PlanInput<'_>, plan: &mut PlanDraft) -> BTreeSet<
     }
     // Do not force-remove a member before its replacement's directory is known to be usable.
     if plan.replaces.is_some() {
-        let all = plan.steps.all().filter(|(_, it)| matches!(it.action, Action::Execute { .. }));
+        let all =
+            plan.steps.all().filter(|(_, step)| matches!(step.action, Action::Execute { .. }));
         let statements: Vec<StepId> = all.map(|(id, _)| id.clone()).collect();
         plan.steps.order_after(statements, prepared.into_values());
     }

@@ -27,7 +27,7 @@ impl RefusalDraft {
 
     #[must_use]
     pub fn with_consents(self, consents: impl IntoIterator<Item = impl ToString>) -> Self {
-        Self { consents: consents.into_iter().map(|it| it.to_string()).collect(), ..self }
+        Self { consents: consents.into_iter().map(|consent| consent.to_string()).collect(), ..self }
     }
 
     #[must_use]
@@ -43,6 +43,7 @@ impl From<Unsupported> for RefusalDraft {
 }
 
 pub fn consent_flags(consents: &[String]) -> String {
-    let consent_flags: Vec<String> = consents.iter().map(|it| format!("--consent {it}")).collect();
+    let consent_flags: Vec<String> =
+        consents.iter().map(|consent| format!("--consent {consent}")).collect();
     consent_flags.join(" ")
 }

@@ -88,8 +88,10 @@ pub fn before_steps(input: &PlanInput<'_>) -> (Changes, Findings) {
     for check in BEFORE_STEPS {
         found.merge(match check {
             Check::Stack(rule) => rule(input),
-            Check::Cluster(rule) => input.model.clusters.iter().map(|it| rule(input, it)).collect(),
-            Check::Pool(rule) => input.model.pools().map(|it| rule(input, it)).collect(),
+            Check::Cluster(rule) => {
+                input.model.clusters.iter().map(|cluster| rule(input, cluster)).collect()
+            }
+            Check::Pool(rule) => input.model.pools().map(|pool| rule(input, pool)).collect(),
             Check::AfterFindings(rule) => rule(input, &found),
             Check::AfterChanges(rule) => rule(input, &changes),
             Check::Diff(rule) => {

@@ -43,7 +43,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     for step in plan.steps.values() {
         // Changing the reclaim policy of a provisioned volume does not make the stack its owner.
         let is_policy = matches!(step.action, Action::SetReclaim { .. });
-        let Some(object) = step.action.object().filter(|it| it.kind.is_ownable() && !is_policy)
+        let Some(object) = step.action.object().filter(|key| key.kind.is_ownable() && !is_policy)
         else {
             continue;
         };
@@ -115,8 +115,8 @@ pub fn record_progress(input: &PlanInput<'_>, plan: &mut Plan) {
 
 /// Records the databases that the plan starts to restore, so that a later plan can continue them.
 fn note_restores(plan: &mut Plan) {
-    let overwrites = plan.backup_actions().any(|(_, it)| {
-        matches!(it.task, BackupTask::Select { target: RestoreTarget::Existing, .. })
+    let overwrites = plan.backup_actions().any(|(_, action)| {
+        matches!(action.task, BackupTask::Select { target: RestoreTarget::Existing, .. })
     });
     let restores =
         plan.restores().map(|(cluster, database, _)| (cluster.to_owned(), database.to_owned()));
@@ -139,7 +139,7 @@ fn note_online_settings(input: &PlanInput<'_>, plan: &Plan, inventory: &mut Inve
             for (key, pod) in input.observed.pods_of(&pool.stateful_set) {
                 if plan.steps.contains_key(&StepName::SetOnline(name, &key.name).into()) {
                     let sent = online_settings::pending(input, pool, pod);
-                    entry.online_settings.extend(sent.map(|it| (key.name.clone(), it)));
+                    entry.online_settings.extend(sent.map(|settings| (key.name.clone(), settings)));
                 }
             }
         }
@@ -202,8 +202,8 @@ pub fn current(input: &PlanInput<'_>) -> Inventory {
     let mut inventory = found.unwrap_or_else(|| Inventory::new(&stack.name, &stack.namespace));
     inventory.names = input.naming.previous.clone();
     inventory.pools = stack.names.clone();
-    let stranded = stranded::volumes(input).into_iter().filter(|it| it.has_data(input));
-    inventory.stranded_volumes = stranded.map(|it| it.key.name.clone()).collect();
+    let stranded = stranded::volumes(input).into_iter().filter(|volume| volume.has_data(input));
+    inventory.stranded_volumes = stranded.map(|volume| volume.key.name.clone()).collect();
     inventory
 }
 
@@ -236,7 +236,8 @@ fn refresh_items(
 /// True if a PVC's member has new, empty volumes, and this plan does not replace the member.
 fn awaits_replacement(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     let owner = input.stack.names.owner_of_claim(claim);
-    let member = owner.and_then(|(set, it)| DeadMember::from_pod(input, names::pod(&set, it)));
+    let member =
+        owner.and_then(|(set, ordinal)| DeadMember::from_pod(input, names::pod(&set, ordinal)));
     member
         .is_some_and(|member| member.has_new_volumes(input) && !input.is_declared_lost(&member.pod))
 }

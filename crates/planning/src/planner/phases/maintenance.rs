@@ -22,14 +22,14 @@ use crate::planner::steps::storage::label_claims;
 pub(super) fn plan(input: &PlanInput<'_>, plan: &mut PlanDraft, task: &Maintenance) {
     let named = |names: &BTreeSet<String>| {
         let clusters = input.model.clusters.iter();
-        clusters.filter(|it| names.contains(it.address.name())).collect::<Vec<_>>()
+        clusters.filter(|cluster| names.contains(cluster.address.name())).collect::<Vec<_>>()
     };
     match task {
         Maintenance::Stop(names) => {
-            named(names).into_iter().for_each(|it| stop::steps(input, plan, it))
+            named(names).into_iter().for_each(|cluster| stop::steps(input, plan, cluster))
         }
         Maintenance::Start(names) => {
-            named(names).into_iter().for_each(|it| start::steps(input, plan, it))
+            named(names).into_iter().for_each(|cluster| start::steps(input, plan, cluster))
         }
         Maintenance::Vacate(_) => vacate_node(input, plan),
     }
@@ -39,9 +39,10 @@ pub(super) fn plan(input: &PlanInput<'_>, plan: &mut PlanDraft, task: &Maintenan
 fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let Some(node) = VacatedNode::requested(input) else { return };
     plan.conclusions = vacated::conclusions(input, node);
-    let clusters = input.model.clusters.iter().map(|it| (it, node.residents(it)));
+    let clusters = input.model.clusters.iter().map(|cluster| (cluster, node.residents(cluster)));
     let clusters: Vec<(_, Vec<Resident<'_>>)> = clusters.collect();
-    let all: Vec<Resident<'_>> = clusters.iter().flat_map(|(_, it)| it).copied().collect();
+    let all: Vec<Resident<'_>> =
+        clusters.iter().flat_map(|(_, residents)| residents).copied().collect();
     plan.findings.merge(vacating::check(input, node, &all));
     let next = residents::next_move(input);
     let mut later = Vec::new();
@@ -62,8 +63,10 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         } else {
             vacate::restart(input, plan, cluster, residents)
         };
-        for resident in residents.iter().filter(|it| it.is_pinned && !vacating::is_voter(it)) {
-            let is_next = next.is_some_and(|it| it.member.key == resident.member.key);
+        for resident in
+            residents.iter().filter(|resident| resident.is_pinned && !vacating::is_voter(resident))
+        {
+            let is_next = next.is_some_and(|next| next.member.key == resident.member.key);
             let relocation =
                 (is_next || !is_resumed).then(|| Relocation::new(input, plan, *resident));
             match relocation.flatten() {
@@ -104,7 +107,12 @@ fn relocate(
         after = [vacate::wait_before_drain(plan, resident.cluster, after)].into();
     }
     let evacuation = redistribute::forecast_evacuation(input, plan, cluster);
-    relocation.steps(input, plan, after, evacuation.as_ref().is_some_and(|it| it.can_empty));
+    relocation.steps(
+        input,
+        plan,
+        after,
+        evacuation.as_ref().is_some_and(|forecast| forecast.can_empty),
+    );
     if relocation.holds_replicas() {
         move_regions(input, plan, cluster, evacuation);
     }

@@ -110,7 +110,8 @@ impl<'a> PoolOperation<'a> {
         after: BTreeSet<StepId>,
         can_empty: bool,
     ) {
-        let (set, restarts) = (&pool.stateful_set, self.restart().is_some_and(|it| it.can_run()));
+        let (set, restarts) =
+            (&pool.stateful_set, self.restart().is_some_and(|restart| restart.can_run()));
         let synced = Until::ControllerSynced { object: set.clone() };
         let is_queryable = || pool.role != Role::Control || database::is_queryable(input, cluster);
         match self {

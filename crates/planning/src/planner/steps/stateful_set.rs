@@ -34,7 +34,7 @@ pub fn add_step(
         step.until = Until::Started { object: set.clone(), replicas: pool.replicas() };
     }
     if let Some((failed, _)) =
-        replaced_member(input).filter(|(it, _)| it.cluster.name == cluster.name)
+        replaced_member(input).filter(|(failed, _)| failed.cluster.name == cluster.name)
     {
         // The failed member's new volumes are created only after that member is deleted.
         step.after = plan.steps.expand_milestones(step.after);

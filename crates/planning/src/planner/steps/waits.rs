@@ -132,10 +132,10 @@ pub fn joined_step(
         let is_kept = |id: i64| pool.engine().cancel_removal(id).is_some();
         let is_departing = |address: &&String| {
             let member = topology.members.get(*address);
-            member.is_some_and(|it| it.state == MemberState::Leaving && !is_kept(it.id))
+            member.is_some_and(|member| member.state == MemberState::Leaving && !is_kept(member.id))
         };
         let departing: Vec<&str> =
-            addresses.iter().filter(is_departing).map(|it| host(it)).collect();
+            addresses.iter().filter(is_departing).map(|address| host(address)).collect();
         if !departing.is_empty() {
             timeout += move_seconds(input, &pool.cluster.name, members::pool_bytes(input, pool));
             note_rejoining(plan, pool, &departing);
@@ -159,7 +159,7 @@ pub fn running_step(
     );
     // Some members must first be admitted, or have their removal cancelled.
     let admitted =
-        addresses.iter().map(|it| StepName::AddMember(&members::pod_at(pool, it)).into());
+        addresses.iter().map(|address| StepName::AddMember(&members::pod_at(pool, address)).into());
     let after = admitted.chain(reconcile_ids(&pool.stateful_set)).map(StepId::if_planned).collect();
     let joined = until_serving(input, &pool.cluster.name, addresses);
     Step::waiting(title, because, after, joined, timeout_seconds)

@@ -21,7 +21,11 @@ pub fn is_down_after_expiry(input: &PlanInput<'_>, cluster: &str) -> bool {
 /// True if a member of a declared cluster still serves the certificate in a Secret. Until that member restarts, tsinfra needs the
 /// Secret to verify the member.
 pub fn is_served(input: &PlanInput<'_>, key: &ObjectKey, secret: &LiveObject) -> bool {
-    let cluster = secret.label(LABEL_CLUSTER).filter(|it| input.stack.clusters.contains_key(*it));
-    let mut pods = cluster.into_iter().flat_map(|it| ownership::pods_of_cluster(input, it));
-    pods.any(|(_, pod)| ServedCertificate::of(&pod.value).is_some_and(|it| it.secret == key.name))
+    let cluster =
+        secret.label(LABEL_CLUSTER).filter(|cluster| input.stack.clusters.contains_key(*cluster));
+    let mut pods =
+        cluster.into_iter().flat_map(|cluster| ownership::pods_of_cluster(input, cluster));
+    pods.any(|(_, pod)| {
+        ServedCertificate::of(&pod.value).is_some_and(|served| served.secret == key.name)
+    })
 }

@@ -53,12 +53,13 @@ impl Locations {
         let mut sites: BTreeMap<&String, Sites<'_>> = replica_map
             .members
             .iter()
-            .map(|it| (it, listed_member_sites(input, name, it)))
+            .map(|address| (address, listed_member_sites(input, name, address)))
             .collect();
         let listed: Vec<Sites<'_>> = sites.values().copied().collect();
         let unscheduled = add_joining(input, name, cluster, &mut sites);
         let all: Vec<Sites<'_>> = sites.values().copied().collect();
-        let is_unknown = |of: &[Sites<'_>], at: usize| of.iter().any(|it| it[at] == Site::Unknown);
+        let is_unknown =
+            |of: &[Sites<'_>], at: usize| of.iter().any(|sites| sites[at] == Site::Unknown);
         // If all replicas are in one failure domain, no move can make that worse.
         let has_nodes = count_domains(&listed, 0) > 1;
         let has_zones = count_domains(&listed, 1) > 1 || has_nodes && is_unknown(&listed, 1);
@@ -66,8 +67,10 @@ impl Locations {
         let layout = &replica_map.layout;
         let is_replicated =
             layout.replica_count() > layout.group_count() || replica_map.groups.is_empty();
-        let unknown =
-            FailureDomain::ALL.into_iter().zip(matters).filter(|(_, it)| *it && is_replicated);
+        let unknown = FailureDomain::ALL
+            .into_iter()
+            .zip(matters)
+            .filter(|(_, is_unknown)| *is_unknown && is_replicated);
         let unknown: BTreeSet<FailureDomain> = unknown.map(|(domain, _)| domain).collect();
         let is_awaited = |address: &&String| {
             let mut member_sites = FailureDomain::ALL.iter().zip(sites[*address]);
@@ -89,9 +92,10 @@ impl Locations {
 
 /// Counts the distinct known nodes (`at` = 0) or zones (`at` = 1). A node without a zone label adds no zone: it may be in any.
 fn count_domains(sites: &[Sites<'_>], at: usize) -> usize {
-    let named = sites.iter().filter(|it| matches!(it[at], Site::Named(name) if !name.is_empty()));
-    let named: BTreeSet<Site<'_>> = named.map(|it| it[at]).collect();
-    named.len() + sites.iter().filter(|it| it[at] == Site::Alone).count()
+    let named =
+        sites.iter().filter(|sites| matches!(sites[at], Site::Named(name) if !name.is_empty()));
+    let named: BTreeSet<Site<'_>> = named.map(|sites| sites[at]).collect();
+    named.len() + sites.iter().filter(|sites| sites[at] == Site::Alone).count()
 }
 
 /// Gives each member's node or zone a numeric ID. Unnamed locations get unique IDs, except that all unknown zones share one.
@@ -108,8 +112,9 @@ fn number_sites<'a>(sites: &[Sites<'a>], at: usize) -> Vec<u32> {
 /// Returns the node and zone of a member that the database lists. For a failed member, returns where its replicas were.
 fn listed_member_sites<'a>(input: &PlanInput<'a>, cluster: &str, address: &str) -> Sites<'a> {
     let pod = ObjectKey::namespaced(Kind::Pod, &input.stack.namespace, host(address));
-    let pool =
-        names::set_of_pod(&pod).and_then(|set| input.desired.pool_of(&set)).map(|(_, _, it)| it);
+    let pool = names::set_of_pod(&pod)
+        .and_then(|set| input.desired.pool_of(&set))
+        .map(|(_, _, pool)| pool);
     let has_new_volumes = || {
         let topology = input.observed.topology(cluster)?;
         let (ordinal, member) = (names::ordinal(&pod)?, topology.members.get(address)?);
@@ -127,7 +132,8 @@ fn listed_member_sites<'a>(input: &PlanInput<'a>, cluster: &str, address: &str) 
     };
     let or_alone = |site| if site == Site::Unknown { Site::Alone } else { site };
     let has_nodes = input.observed.of_kind(Kind::Node).next().is_some();
-    let has_zones = || input.observed.of_kind(Kind::Node).any(|(_, it)| !zone_of(it).is_empty());
+    let has_zones =
+        || input.observed.of_kind(Kind::Node).any(|(_, node)| !zone_of(node).is_empty());
     let zone = match zone {
         Site::Unknown if has_nodes && has_zones() => Site::Alone,
         Site::Unknown if has_nodes => Site::Named(""),
@@ -199,8 +205,9 @@ fn nodes_excluded_by_spread<'a>(
     new: usize,
 ) -> Option<BTreeSet<&'a str>> {
     let manifest = &input.desired.objects.get(&pool.stateful_set)?.manifest;
-    let is_required = StatefulSetView(manifest).template().spread_constraints().any(|it| {
-        it["topologyKey"] == LABEL_HOSTNAME && it["whenUnsatisfiable"] == "DoNotSchedule"
+    let is_required = StatefulSetView(manifest).template().spread_constraints().any(|constraint| {
+        constraint["topologyKey"] == LABEL_HOSTNAME
+            && constraint["whenUnsatisfiable"] == "DoNotSchedule"
     });
     let pods = (0..pool.replicas()).map(|ordinal| names::pod(&pool.stateful_set, ordinal));
     let taken: BTreeSet<&str> =
@@ -217,12 +224,13 @@ fn nodes_for<'a>(
     pool: &'a Pool,
 ) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
     let observed = input.observed;
-    let (volumes, labels) = match input.stack.storage.get(&pool.data.tier).map(|it| &it.kind) {
+    let (volumes, labels) = match input.stack.storage.get(&pool.data.tier).map(|tier| &tier.kind) {
         Some(TierKind::Local(volumes)) => (Some(volumes), None),
         Some(TierKind::LocalOnNodes { labels, .. }) => (None, Some(labels)),
         _ => (None, None),
     };
-    let named = volumes.into_iter().flatten().flat_map(|it| observed.objects.nodes_named(&it.node));
+    let named =
+        volumes.into_iter().flatten().flat_map(|volume| observed.objects.nodes_named(&volume.node));
     let all = observed.of_kind(Kind::Node).take_while(move |_| volumes.is_none());
     named.chain(all).filter(move |(_, node)| {
         let mut required = pool.pod.node_selector.iter().chain(labels.into_iter().flatten());
@@ -245,7 +253,7 @@ fn common_sites<'a>(
 
 /// Returns the node of a pod, or else the node of its data volume.
 fn node_of<'a>(input: &PlanInput<'a>, pod: &ObjectKey) -> Option<&'a str> {
-    let scheduled = input.observed.objects.get(pod).and_then(|it| it.as_pod().node_name());
+    let scheduled = input.observed.objects.get(pod).and_then(|pod| pod.as_pod().node_name());
     scheduled.or_else(|| {
         let claim = input.stack.names.claim(
             &names::set_of_pod(pod)?,

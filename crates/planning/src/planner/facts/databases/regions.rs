@@ -134,7 +134,7 @@ fn membership_changes(
         set.map_or(0, |set| expansion::data_bytes(input, &set.manifest))
     };
     let joins = |pool: &DesiredPool| {
-        let new = pool.addresses.iter().filter(|it| !listed.contains(it)).cloned();
+        let new = pool.addresses.iter().filter(|address| !listed.contains(address)).cloned();
         new.zip(std::iter::repeat(size(pool))).collect::<Vec<NewMember>>()
     };
     let mut joining: Vec<NewMember> = pools().flat_map(joins).collect();
@@ -146,7 +146,7 @@ fn membership_changes(
         };
         pools().any(|pool| ordinal_in_set(&pool.stateful_set).is_some())
     };
-    let moved = residents::next_move(input).map(|it| it.member.address);
+    let moved = residents::next_move(input).map(|resident| resident.member.address);
     let is_surplus = |address: &String| {
         !wanted.contains(address) && belongs_to_pool(address) || moved == Some(address)
     };
@@ -177,7 +177,7 @@ impl RegionContext<'_> {
         let mut layout = layout::build(self.input, self.replica_map, self.joining, self.locations);
         let cluster = self.input.desired.clusters.get(self.cluster).into_iter();
         let compute_members =
-            cluster.flat_map(|it| &it.pools).filter(|pool| !pool.role.stores_data());
+            cluster.flat_map(|cluster| &cluster.pools).filter(|pool| !pool.role.stores_data());
         let compute_members: BTreeSet<&String> =
             compute_members.flat_map(|pool| &pool.addresses).collect();
         let members = (0..)
@@ -205,11 +205,14 @@ impl RegionContext<'_> {
 pub fn base_impact(context: &RegionContext<'_>, departing: &BTreeSet<u32>) -> RegionImpact {
     let layout = &context.replica_map.layout;
     let (on_one_node, in_one_zone) = layout::count_colocated(&context.layout());
-    let holders: BTreeSet<usize> = layout.all_holders().iter().map(|it| *it as usize).collect();
+    let holders: BTreeSet<usize> =
+        layout.all_holders().iter().map(|index| *index as usize).collect();
     let topology = context.input.observed.topology(context.cluster);
     // Count leaving members, which still hold replicas, but not empty compute members.
     let is_compute_member = |index: usize| {
-        topology.is_some_and(|it| it.compute_members.contains(&context.replica_map.members[index]))
+        topology.is_some_and(|topology| {
+            topology.compute_members.contains(&context.replica_map.members[index])
+        })
     };
     let stores = |(index, member): &(usize, &LayoutMember)| {
         member.move_role != MoveRole::Frozen
@@ -224,7 +227,7 @@ pub fn base_impact(context: &RegionContext<'_>, departing: &BTreeSet<u32>) -> Re
         bytes: context.replica_map.has_sizes.then_some(layout.total_bytes()),
         members: count(storage_members.count()),
         joining: count(context.joining.len()),
-        departing: departing.iter().map(|it| context.name(*it)).collect(),
+        departing: departing.iter().map(|index| context.name(*index)).collect(),
         on_one_node,
         in_one_zone,
         leaders: topology.and_then(LeaderCounts::from_topology),

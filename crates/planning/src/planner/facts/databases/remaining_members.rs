@@ -73,8 +73,9 @@ impl ShrinkingPool<'_> {
         let set = &self.desired.stateful_set.name;
         let is_departing = |address: &str| {
             let pool_ordinal =
-                names::ordinal_of(address).filter(|it| *it >= self.desired.replicas());
-            pool_ordinal.is_some_and(|it| members::address(input.stack, set, it) == address)
+                names::ordinal_of(address).filter(|ordinal| *ordinal >= self.desired.replicas());
+            pool_ordinal
+                .is_some_and(|ordinal| members::address(input.stack, set, ordinal) == address)
         };
         for departing in [false, true] {
             for (address, member) in &mut topology.members {

@@ -55,8 +55,8 @@ pub fn unclean_stops(
     database: &DatabaseScope,
 ) -> BTreeMap<String, UncleanStop> {
     let cluster_state =
-        observed.inventory.as_ref().and_then(|it| it.clusters.get(&database.cluster));
-    let mut stops = cluster_state.map(|it| it.unclean_stops.clone()).unwrap_or_default();
+        observed.inventory.as_ref().and_then(|inventory| inventory.clusters.get(&database.cluster));
+    let mut stops = cluster_state.map(|state| state.unclean_stops.clone()).unwrap_or_default();
     let topology = observed.topology(&database.cluster);
     let id_of = |name: &str| Some(topology?.on_host(name)?.1.id);
     let stack = database.labels.get(LABEL_STACK).map(String::as_str);
@@ -65,7 +65,9 @@ pub fn unclean_stops(
         pods.filter(|(key, pod)| key.kind == Kind::Pod && pod.label(LABEL_STACK) == stack)
     {
         let known = stops.get(&key.name).map(|stop| &stop.evidence);
-        if let Some(evidence) = unclean_stop(database, pod).filter(|it| Some(it) != known) {
+        if let Some(evidence) =
+            unclean_stop(database, pod).filter(|evidence| Some(evidence) != known)
+        {
             let stop = UncleanStop { evidence, member_id: id_of(&key.name), is_repaired: false };
             stops.insert(key.name.clone(), stop);
         }

@@ -18,8 +18,9 @@ pub enum ClusterRestore<'a> {
 
 /// True if the state records an unfinished restore of this database, or of the whole cluster for an empty name.
 pub fn is_recorded(input: &PlanInput<'_>, cluster: &str, database: &str) -> bool {
-    let state = input.observed.inventory.as_ref().and_then(|it| it.clusters.get(cluster));
-    state.is_some_and(|it| it.restoring.contains(database))
+    let state =
+        input.observed.inventory.as_ref().and_then(|inventory| inventory.clusters.get(cluster));
+    state.is_some_and(|state| state.restoring.contains(database))
 }
 
 /// The consent that admits clients to a cluster whose restore is incomplete.

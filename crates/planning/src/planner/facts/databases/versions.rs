@@ -148,7 +148,9 @@ fn version_of(image: &str) -> Option<&str> {
 /// Returns the version at the start of a tag, such as `2.0.5` for `v2.0.5-standalone@sha256:...`.
 fn tag_version(tag: &str) -> Option<&str> {
     let tag = tag.strip_prefix('v').unwrap_or(tag);
-    let numbers =
-        tag.split(|it: char| !it.is_ascii_digit() && it != '.').next()?.trim_end_matches('.');
+    let numbers = tag
+        .split(|character: char| !character.is_ascii_digit() && character != '.')
+        .next()?
+        .trim_end_matches('.');
     (version_numbers(numbers).len() >= VERSION_PARTS).then_some(numbers)
 }

@@ -15,7 +15,7 @@ pub fn pending_statement(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> O
     let statement = cluster.engine.info().bootstrap_statement.clone()?;
     let mut claims = ownership::owned_by_cluster(input, cluster.name).map(|(_, live)| live);
     let has_data = claims.any(|claim| {
-        [ANNOTATION_MEMBER, ANNOTATION_REBOUND].iter().any(|it| claim.annotation(it).is_some())
+        [ANNOTATION_MEMBER, ANNOTATION_REBOUND].iter().any(|name| claim.annotation(name).is_some())
     });
     let is_bootstrapped = has_data || database::known_id(input, cluster.name).is_some();
     (!is_bootstrapped).then_some(statement)

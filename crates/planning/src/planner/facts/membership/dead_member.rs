@@ -193,7 +193,7 @@ impl<'a> DeadMember<'a> {
         let Some(claim) = data.filter(|claim| claim.as_claim().volume_name().is_some()) else {
             return entry.is_some();
         };
-        let mut volumes = storage.iter().filter_map(|it| it.volume);
+        let mut volumes = storage.iter().filter_map(|volume| volume.volume);
         claim
             .annotation(ANNOTATION_MEMBER)
             .is_some_and(|id| entry.is_none_or(|entry| entry.id.to_string() == id))
@@ -285,7 +285,7 @@ pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: 
     };
     let lost = || DeadMember::from_pod(input, names::pod(set, ordinal));
     input.model.pool(set).filter(only_grows).is_some()
-        && lost().is_some_and(|it| it.has_new_volumes(input))
+        && lost().is_some_and(|member| member.has_new_volumes(input))
 }
 
 /// The addresses of a pool's members whose nodes are down, or that wait for their replacement on empty volumes.
@@ -294,9 +294,9 @@ pub fn lost_members<'a>(
     pool: &'a PoolModel<'a>,
 ) -> impl Iterator<Item = &'a String> {
     let is_lost = |address: &&String| {
-        names::ordinal_of(address).is_some_and(|it| {
-            is_lost_with_node(input, pool, it)
-                || is_skipped_by_scale_out(input, &pool.stateful_set, it)
+        names::ordinal_of(address).is_some_and(|ordinal| {
+            is_lost_with_node(input, pool, ordinal)
+                || is_skipped_by_scale_out(input, &pool.stateful_set, ordinal)
         })
     };
     pool.addresses.iter().filter(is_lost)

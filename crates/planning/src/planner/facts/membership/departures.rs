@@ -125,7 +125,8 @@ impl<'a> ShrinkingPool<'a> {
     pub fn lists_all_members(&self, input: &PlanInput<'_>) -> bool {
         let Some(topology) = self.cluster.topology else { return false };
         let set = &self.desired.stateful_set.name;
-        let addresses = (0..self.current_replicas).map(|it| members::address(input.stack, set, it));
+        let addresses =
+            (0..self.current_replicas).map(|ordinal| members::address(input.stack, set, ordinal));
         addresses.into_iter().all(|address| topology.members.contains_key(&address))
     }
 
@@ -151,7 +152,7 @@ impl<'a> ShrinkingPool<'a> {
         let pod = self.pod(ordinal);
         let address = members::address(input.stack, &self.desired.stateful_set.name, ordinal);
         let is_running =
-            topology.members.get(&address).is_some_and(|it| it.state == MemberState::Running);
+            topology.members.get(&address).is_some_and(|entry| entry.state == MemberState::Running);
         if is_running || input.observed.objects.contains_key(&pod) {
             return Err(DepartureError::StoppedEarly(pod));
         }
@@ -240,7 +241,8 @@ impl<'a> ShrinkingPool<'a> {
         will_be_ready: bool,
     ) -> Until {
         let (object, ordinal) = (self.desired.stateful_set.clone(), departing.ordinal);
-        let others_are_lost = (self.desired.replicas()..ordinal).any(|it| self.is_lost(input, it));
+        let others_are_lost =
+            (self.desired.replicas()..ordinal).any(|lower| self.is_lost(input, lower));
         if pod_to_force_delete(input, departing).is_some() {
             Until::ControllerSynced { object }
         } else if will_be_ready && !others_are_lost {

@@ -26,8 +26,8 @@ pub fn move_seconds(input: &PlanInput<'_>, cluster: &str, size: u64) -> u64 {
 
 /// Returns the minimum and maximum migration speed of a cluster's members, in bytes per second.
 pub fn migration_speed(input: &PlanInput<'_>, cluster: &str) -> (u64, u64) {
-    let limit = input.stack.clusters.get(cluster).and_then(|it| it.migration_speed);
-    let max_speed = limit.map_or(2 * DRAIN_BYTES_PER_SECOND, |it| it.bytes().max(2));
+    let limit = input.stack.clusters.get(cluster).and_then(|cluster| cluster.migration_speed);
+    let max_speed = limit.map_or(2 * DRAIN_BYTES_PER_SECOND, |speed| speed.bytes().max(2));
     (max_speed.min(2 * DRAIN_BYTES_PER_SECOND) / 2, max_speed)
 }
 

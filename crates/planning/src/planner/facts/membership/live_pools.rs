@@ -26,11 +26,13 @@ pub struct LivePool<'a> {
 impl<'a> LivePool<'a> {
     pub fn all(input: &PlanInput<'a>, cluster: &'a ClusterModel<'a>) -> Vec<Self> {
         let pool = |(key, live): (&'a ObjectKey, &'a LiveObject)| {
-            let replicas = live.as_set().replicas().and_then(|it| u32::try_from(it).ok());
+            let replicas =
+                live.as_set().replicas().and_then(|replicas| u32::try_from(replicas).ok());
             let replicas = replicas.unwrap_or(0);
             let size = live.stopped_replicas().filter(|_| replicas == 0).unwrap_or(replicas);
-            let members =
-                (0..size).map(|it| input.observed.member(cluster.name, key, it)).collect();
+            let members = (0..size)
+                .map(|ordinal| input.observed.member(cluster.name, key, ordinal))
+                .collect();
             Self { cluster, key, live, replicas, members, is_control: is_control(live) }
         };
         let pools = database::live_sets_of(input, cluster.name).map(pool);
@@ -53,7 +55,8 @@ impl<'a> LivePool<'a> {
     /// True if a member's pod is ready and the database reports the member as running.
     pub fn serves(&self, input: &PlanInput<'_>, member: &Member<'_>) -> bool {
         let address = self.address(input, member);
-        member.is_serving() && self.cluster.topology.is_some_and(|it| it.running(&address).is_ok())
+        member.is_serving()
+            && self.cluster.topology.is_some_and(|topology| topology.running(&address).is_ok())
     }
 }
 

@@ -120,8 +120,9 @@ pub fn was_applied(pool: &PoolModel<'_>) -> bool {
 /// Returns the live and desired replica counts of a StatefulSet that was scaled down outside tsinfra, if every missing
 /// member still has PVCs that carry its ID.
 pub fn external_scale_down(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<(u32, u32)> {
-    let current =
-        u32::try_from(pool.live_replicas()).ok().filter(|it| (1..pool.replicas()).contains(it))?;
+    let current = u32::try_from(pool.live_replicas())
+        .ok()
+        .filter(|count| (1..pool.replicas()).contains(count))?;
     let has_member_id = |live: &LiveObject| {
         !live.is_terminating() && has_known_member_id(input, &pool.cluster.name, live)
     };
@@ -155,7 +156,8 @@ pub fn max_regions(declared: &Cluster, pool: &str) -> Option<u64> {
 pub fn retain_desired_voters(cluster: &DesiredCluster, voters: u32, topology: &mut Topology) {
     let Some(pool) = cluster.seed_pool().filter(|_| voters > 0) else { return };
     let votes = |address: &String| {
-        pool.addresses.contains(address) && names::ordinal_of(address).is_some_and(|it| it < voters)
+        pool.addresses.contains(address)
+            && names::ordinal_of(address).is_some_and(|ordinal| ordinal < voters)
     };
     topology.voters.retain(|address, _| votes(address));
     if !topology.voters.values().any(|voter| voter.is_leader)
@@ -209,8 +211,8 @@ pub fn shrinks(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
     let current = live.and_then(|live| live.as_set().replicas()).unwrap_or(0);
     let engine =
         input.desired.pool_of(&pool.stateful_set).map(|(_, cluster, _)| cluster.database.engine);
-    let is_removable =
-        pool.role != Role::Control || engine.is_some_and(|it| driver(it).info().can_remove_voters);
+    let is_removable = pool.role != Role::Control
+        || engine.is_some_and(|engine| driver(engine).info().can_remove_voters);
     is_removable && current > i64::from(pool.replicas())
 }
 
@@ -220,13 +222,13 @@ pub fn decommissioning<'a>(input: &PlanInput<'_>, pool: &PoolModel<'a>) -> BTree
         return BTreeSet::new();
     };
     let is_surplus = |address: &String| {
-        let ordinal = names::ordinal_of(address).filter(|it| *it >= pool.replicas());
-        ordinal.is_some_and(|it| {
-            members::address(input.stack, &pool.stateful_set.name, it) == *address
+        let ordinal = names::ordinal_of(address).filter(|ordinal| *ordinal >= pool.replicas());
+        ordinal.is_some_and(|ordinal| {
+            members::address(input.stack, &pool.stateful_set.name, ordinal) == *address
         })
     };
     let decommissioning =
-        topology.members.iter().filter(|(_, it)| it.state == MemberState::Leaving);
+        topology.members.iter().filter(|(_, member)| member.state == MemberState::Leaving);
     decommissioning.map(|(address, _)| address).filter(|address| is_surplus(address)).collect()
 }
 

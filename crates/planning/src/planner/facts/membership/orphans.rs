@@ -70,7 +70,7 @@ pub fn is_decommissioned(
     pod: &ObjectKey,
 ) -> bool {
     let topology = input.observed.topology(cluster);
-    pool.role != Role::Control && topology.is_some_and(|it| !it.lists_host(&pod.name))
+    pool.role != Role::Control && topology.is_some_and(|topology| !topology.lists_host(&pod.name))
 }
 
 /// Returns the path of the first field in which a pod differs from a template.
@@ -83,7 +83,7 @@ pub fn differs_from_template(template: &Value, pod: &LiveObject) -> Option<Strin
         expected["spec"].as_object_mut()?.remove(field);
     }
     let differing = fields::changed_fields(&expected, &pod.value, &BTreeSet::new());
-    if let Some(path) = differing.into_iter().find(|it| !pod.as_pod().is_redirected_probe(it)) {
+    if let Some(path) = differing.into_iter().find(|path| !pod.as_pod().is_redirected_probe(path)) {
         return Some(path);
     }
     if PodView(template).patch_digest() != pod.as_pod().patch_digest() {

@@ -18,7 +18,7 @@ use crate::planner::model::cluster::ClusterModel;
 pub fn not_running(cluster: &ClusterModel<'_>, pool: &DesiredPool) -> Option<BTreeSet<String>> {
     let topology = cluster.topology?;
     let is_down = |address: &&String| {
-        topology.members.get(*address).is_some_and(|it| it.state != MemberState::Running)
+        topology.members.get(*address).is_some_and(|member| member.state != MemberState::Running)
     };
     let addresses = cluster.quorum_peers(pool).flat_map(|peer| &peer.addresses);
     Some(addresses.filter(is_down).map(|address| host(address).to_owned()).collect())
@@ -38,7 +38,7 @@ pub fn members_to_restore(
     let replicas = live.and_then(|live| live.as_set().replicas()).unwrap_or(0);
     let scaled_down = pool.addresses.iter().skip(usize::try_from(replicas).unwrap_or(0));
     let is_down = |address: &&String| {
-        topology.members.get(*address).is_some_and(|it| it.state != MemberState::Running)
+        topology.members.get(*address).is_some_and(|member| member.state != MemberState::Running)
     };
     scaled_down.filter(is_down).map(|address| host(address).to_owned()).collect()
 }
@@ -82,8 +82,8 @@ pub fn ready_before_restart(input: &PlanInput<'_>, set: &ObjectKey) -> Vec<Objec
 /// Returns the names of a pool's pods that are missing or not Ready.
 pub fn not_ready(input: &PlanInput<'_>, pool: &DesiredPool, live: &LiveObject) -> BTreeSet<String> {
     let replicas = live.as_set().replicas().unwrap_or(0);
-    let pods =
-        (0..u32::try_from(replicas).unwrap_or(0)).map(|it| names::pod(&pool.stateful_set, it));
+    let pods = (0..u32::try_from(replicas).unwrap_or(0))
+        .map(|ordinal| names::pod(&pool.stateful_set, ordinal));
     let is_ready =
         |pod: &ObjectKey| input.observed.objects.get(pod).is_some_and(LiveObject::is_serving);
     pods.filter(|pod| !is_ready(pod)).map(|pod| pod.name).collect()
@@ -103,7 +103,8 @@ pub fn is_indispensable(
     address: &str,
 ) -> bool {
     let pools = cluster.desired.pools.iter();
-    let serving: u32 = pools.filter(|it| it.role.serves_clients()).map(DesiredPool::replicas).sum();
+    let serving: u32 =
+        pools.filter(|pool| pool.role.serves_clients()).map(DesiredPool::replicas).sum();
     pool.role.serves_clients() && serving == 1
         || topology.voters.contains_key(address) && topology.voters.len() <= 2
 }

@@ -46,8 +46,8 @@ impl<'a> VacatedNode<'a> {
 
     pub fn has_volume(&self, volume: &LiveObject) -> bool {
         let key = ObjectKey::cluster_scoped(Kind::Node, self.name);
-        node_of_volume(&volume.value).is_some_and(|it| {
-            it == self.name || self.live.is_some_and(|live| hostname(&key, live) == it)
+        node_of_volume(&volume.value).is_some_and(|node| {
+            node == self.name || self.live.is_some_and(|live| hostname(&key, live) == node)
         })
     }
 
@@ -57,7 +57,7 @@ impl<'a> VacatedNode<'a> {
         for pool in &cluster.pools {
             let stopped = pool.live.and_then(LiveObject::stopped_replicas).unwrap_or(0);
             let size = pool.live_replicas().max(i64::from(stopped));
-            for member in pool.members.iter().filter(|it| i64::from(it.ordinal) < size) {
+            for member in pool.members.iter().filter(|member| i64::from(member.ordinal) < size) {
                 let is_pinned = member.volumes().any(|(_, volume)| self.has_volume(volume));
                 if is_pinned || member.pod.is_some_and(|pod| self.has_pod(pod)) {
                     residents.push(Resident { cluster, pool, member, is_pinned });
@@ -80,5 +80,5 @@ impl Resident<'_> {
 pub fn next_move<'a>(input: &PlanInput<'a>) -> Option<Resident<'a>> {
     let (node, model) = (VacatedNode::requested(input)?, input.model);
     let all = model.clusters.iter().flat_map(|cluster| node.residents(cluster));
-    all.filter(|it| it.is_pinned).min_by_key(|it| !it.is_moving())
+    all.filter(|resident| resident.is_pinned).min_by_key(|resident| !resident.is_moving())
 }

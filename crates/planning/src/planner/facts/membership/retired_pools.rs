@@ -40,7 +40,7 @@ pub fn pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<DesiredPo
         .filter(|(key, live)| is_pool_object(key, live))
         .filter_map(|(key, live)| {
             let pool = live.label(LABEL_POOL)?;
-            let is_declared = cluster.pools.iter().any(|it| it.name == pool);
+            let is_declared = cluster.pools.iter().any(|declared| declared.name == pool);
             (!is_declared && ownership::is_managed(input.stack, input.observed, key, live))
                 .then_some(pool)
         });
@@ -69,7 +69,7 @@ fn retired(input: &PlanInput<'_>, cluster: &str, pool: &str) -> Option<DesiredPo
         Role::Mixed
     };
     let roles = driver(input.stack.clusters.get(cluster)?.engine).info().roles;
-    let title = roles.iter().find(|it| it.role == role).map_or("member", |it| it.title);
+    let title = roles.iter().find(|info| info.role == role).map_or("member", |info| info.title);
     Some(DesiredPool {
         name: pool.to_owned(),
         role,

@@ -34,7 +34,11 @@ pub fn mounted<'a>(
 ) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> + use<'a> {
     let mut claims = for_pool(input, &pool.stateful_set);
     claims.retain(|(key, _)| {
-        input.stack.names.content_of_claim(key).is_some_and(|it| pool.claims.contains(&it))
+        input
+            .stack
+            .names
+            .content_of_claim(key)
+            .is_some_and(|content| pool.claims.contains(&content))
     });
     claims.into_iter()
 }
@@ -129,8 +133,8 @@ pub fn has_new_volumes(
     ordinal: u32,
     member: &TopologyMember,
 ) -> bool {
-    let claims =
-        VolumeContent::ESSENTIAL.map(|it| pool.names.claim(&pool.stateful_set, it, ordinal));
+    let claims = VolumeContent::ESSENTIAL
+        .map(|content| pool.names.claim(&pool.stateful_set, content, ordinal));
     let existing: Vec<(&ObjectKey, &LiveObject)> =
         claims.iter().filter_map(|claim| Some((claim, observed.objects.get(claim)?))).collect();
     let is_without_id =
@@ -155,5 +159,5 @@ fn has_different_volume(observed: &Observed, key: &ObjectKey, claim: &LiveObject
     let volume = observed.objects.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name));
     let mut volumes = observed.objects.volumes_for(key);
     volume.is_some_and(|volume| created_at(volume) >= created_at(claim))
-        || volumes.any(|(it, _)| it.name != name)
+        || volumes.any(|(other, _)| other.name != name)
 }

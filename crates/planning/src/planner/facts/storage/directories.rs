@@ -67,6 +67,6 @@ pub fn find_node<'a>(observed: &'a Observed, name: &str) -> Option<&'a LiveObjec
 /// Returns whether the node of a desired volume exists and is `NotReady`.
 pub fn is_on_unready_node(input: &PlanInput<'_>, volume: &Value) -> bool {
     let directory = preparation::directory(volume);
-    let node = directory.and_then(|it| find_node(input.observed, &it.node));
-    node.and_then(|node| node.condition("Ready")).is_some_and(|it| it["status"] != "True")
+    let node = directory.and_then(|directory| find_node(input.observed, &directory.node));
+    node.and_then(|node| node.condition("Ready")).is_some_and(|ready| ready["status"] != "True")
 }

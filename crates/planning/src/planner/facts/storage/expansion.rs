@@ -21,7 +21,7 @@ const REQUEST_FIELD: &str = ".spec.resources.requests.storage";
 /// Returns the size of a StatefulSet's data PVC template, in bytes.
 pub fn data_bytes(input: &PlanInput<'_>, set: &Value) -> u64 {
     let template = input.stack.names.claim_template(set, VolumeContent::Data);
-    template.and_then(|it| ClaimView(it).request()).map_or(0, bytes)
+    template.and_then(|template| ClaimView(template).request()).map_or(0, bytes)
 }
 
 pub struct ClaimExpansion<'a> {
@@ -126,5 +126,5 @@ pub fn size_change(key: &ObjectKey, fields: &[FieldChange]) -> SizeChange {
 pub fn is_size_field(path: &str) -> bool {
     let template_path = path.strip_prefix(".spec.volumeClaimTemplates[");
     let (number, rest) = template_path.and_then(|rest| rest.split_once(']')).unwrap_or_default();
-    rest == REQUEST_FIELD && number.bytes().all(|it| it.is_ascii_digit())
+    rest == REQUEST_FIELD && number.bytes().all(|byte| byte.is_ascii_digit())
 }

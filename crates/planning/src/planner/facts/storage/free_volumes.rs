@@ -82,8 +82,9 @@ fn sizes<'a>(
     pools_on(input, tier).flat_map(|pool| {
         let tier_storage = pool.declared.storage().filter(|(_, storage)| storage.tier == tier.name);
         tier_storage.flat_map(move |(content, storage)| {
-            (0..pool.replicas())
-                .map(move |it| (pool.names.claim(&pool.stateful_set, content, it), storage.size))
+            (0..pool.replicas()).map(move |ordinal| {
+                (pool.names.claim(&pool.stateful_set, content, ordinal), storage.size)
+            })
         })
     })
 }

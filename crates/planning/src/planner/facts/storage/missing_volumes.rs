@@ -161,7 +161,7 @@ impl IncompleteMember {
         let nodes: BTreeSet<&str> = self.kept.iter().filter_map(node_of).collect();
         move |manifest| {
             self.kept.is_empty()
-                || storage::node_of_volume(manifest).is_some_and(|it| nodes.contains(it))
+                || storage::node_of_volume(manifest).is_some_and(|node| nodes.contains(node))
         }
     }
 }

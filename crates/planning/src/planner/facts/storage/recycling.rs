@@ -35,8 +35,9 @@ pub fn why_not_wipeable(
     let live_directory = preparation::directory(&live.value);
     let matches_stack =
         live_directory.is_some() && live_directory == preparation::directory(&desired.manifest);
-    let is_inside =
-        |outer: &String| live_directory.as_ref().is_some_and(|it| is_within(outer, &it.path));
+    let is_inside = |outer: &String| {
+        live_directory.as_ref().is_some_and(|directory| is_within(outer, &directory.path))
+    };
     let Some(claim) = live.claim_ref() else { return Some(WipeObstacle::NoClaimRef) };
     if tier.recycle != Recycle::Scrub {
         Some(WipeObstacle::ManualTier)

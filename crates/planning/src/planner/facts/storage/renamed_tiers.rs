@@ -37,7 +37,7 @@ fn is_same_storage(
     let (Some(live), Some(wanted)) = (live, wanted) else { return false };
     let directories = |volumes: Vec<&Value>| {
         let all = volumes.into_iter().filter_map(preparation::directory);
-        all.map(|it| (it.node, it.path)).collect::<Vec<_>>()
+        all.map(|directory| (directory.node, directory.path)).collect::<Vec<_>>()
     };
     let existing = input.observed.of_kind(Kind::PersistentVolume);
     let existing = existing.filter(|(_, live)| live.label(LABEL_TIER) == Some(old_tier));

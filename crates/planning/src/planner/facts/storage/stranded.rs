@@ -37,7 +37,8 @@ impl StrandedVolume<'_> {
     /// True if the volume is known to have been used. An administrator can also reserve a new volume for a new cluster.
     pub fn has_data(&self, input: &PlanInput<'_>) -> bool {
         let state = input.observed.inventory.as_ref();
-        !self.is_reserved() || state.is_some_and(|it| it.stranded_volumes.contains(&self.key.name))
+        !self.is_reserved()
+            || state.is_some_and(|state| state.stranded_volumes.contains(&self.key.name))
     }
 
     /// `None` if the volume is not `Released`, or if Kubernetes is older than 1.29.
@@ -98,11 +99,11 @@ pub struct StrandedCluster<'a> {
 pub fn clusters<'a>(input: &PlanInput<'a>) -> (Vec<StrandedCluster<'a>>, Vec<StrandedVolume<'a>>) {
     let (mut by_cluster, mut unknown) = (BTreeMap::<&str, Vec<_>>::new(), Vec::new());
     // The user has agreed to wipe the consented volumes.
-    for volume in volumes(input).into_iter().filter(|it| !input.has_consent(it.key)) {
+    for volume in volumes(input).into_iter().filter(|volume| !input.has_consent(volume.key)) {
         let Some(set) = input.stack.names.set_of_claim(&volume.claim) else { continue };
         let by_name = || {
             let names = input.stack.names.possible_clusters(&set);
-            names.filter_map(|name| input.model.cluster(name)).last().map(|it| it.name)
+            names.filter_map(|name| input.model.cluster(name)).last().map(|cluster| cluster.name)
         };
         match input.desired.pool_of(&set).map(|(name, ..)| name).or_else(by_name) {
             Some(name) => by_cluster.entry(name).or_default().push(volume),
@@ -140,21 +141,26 @@ impl<'a> StrandedCluster<'a> {
         if has_set || are_rebound.contains(&false) {
             return None;
         }
-        if !all.iter().any(|it| it.has_data(input)) {
+        if !all.iter().any(|volume| volume.has_data(input)) {
             return None;
         }
         let mut by_claim = BTreeMap::<ObjectKey, Vec<_>>::new();
-        all.iter().for_each(|it| by_claim.entry(it.claim.clone()).or_default().push(it.clone()));
+        all.iter().for_each(|volume| {
+            by_claim.entry(volume.claim.clone()).or_default().push(volume.clone())
+        });
         let declared = model.desired.pools.iter().flat_map(|pool| {
             (0..pool.replicas())
-                .flat_map(move |it| pool.claims_of(it).map(move |claim| (pool, claim)))
+                .flat_map(move |ordinal| pool.claims_of(ordinal).map(move |claim| (pool, claim)))
         });
         let declared: Vec<_> = declared
             .map(|(pool, claim)| (pool, by_claim.remove(&claim).unwrap_or_default(), claim))
             .filter(|(.., claim)| !exists(claim))
             .collect();
-        let last =
-            declared.iter().flat_map(|(_, it, _)| it).filter_map(StrandedVolume::released_at).max();
+        let last = declared
+            .iter()
+            .flat_map(|(_, candidates, _)| candidates)
+            .filter_map(StrandedVolume::released_at)
+            .max();
         let (mut current, mut gaps) = (Vec::new(), Vec::new());
         for (pool, candidates, claim) in declared {
             match pick(input, model, &candidates, last) {
@@ -166,15 +172,17 @@ impl<'a> StrandedCluster<'a> {
             }
         }
         let first = current.iter().filter_map(StrandedVolume::released_at).min();
-        let was_in_use = |it: &StrandedVolume<'_>| first.is_none() || it.released_at() >= first;
+        let was_in_use =
+            |volume: &StrandedVolume<'_>| first.is_none() || volume.released_at() >= first;
         // Without release times, the volume of a scale-in is the likelier explanation.
         let is_evident = first.is_some() || current.is_empty();
-        let undeclared = by_claim.into_values().flatten().filter(|it| is_evident && was_in_use(it));
+        let undeclared =
+            by_claim.into_values().flatten().filter(|volume| is_evident && was_in_use(volume));
         gaps.extend(undeclared.map(RebindGap::Undeclared));
         let is_partly_rebound =
             !are_rebound.is_empty() || all.iter().any(StrandedVolume::is_reserved);
-        let chosen: BTreeSet<&ObjectKey> = current.iter().map(|it| it.key).collect();
-        let others = all.into_iter().filter(|it| !chosen.contains(it.key)).collect();
+        let chosen: BTreeSet<&ObjectKey> = current.iter().map(|volume| volume.key).collect();
+        let others = all.into_iter().filter(|volume| !chosen.contains(volume.key)).collect();
         Some(Self { model, current, others, gaps, is_partly_rebound })
     }
 }
@@ -187,10 +195,11 @@ fn pick<'a>(
     last: Option<Timestamp>,
 ) -> Option<StrandedVolume<'a>> {
     let only = |is_wanted: &dyn Fn(&StrandedVolume<'a>) -> bool| {
-        let mut wanted = candidates.iter().filter(|it| is_wanted(it));
+        let mut wanted = candidates.iter().filter(|volume| is_wanted(volume));
         wanted.next().filter(|_| wanted.next().is_none()).cloned()
     };
-    let is_named = |it: &StrandedVolume<'a>| input.has_consent(volume_consent(model, &it.key.name));
+    let is_named =
+        |volume: &StrandedVolume<'a>| input.has_consent(volume_consent(model, &volume.key.name));
     if candidates.iter().any(is_named) {
         return only(&is_named);
     }
@@ -202,7 +211,7 @@ fn pick<'a>(
         last.as_second() - newest.as_second() > SAME_DELETION_SECONDS
     });
     // A volume without a release time could be the newest.
-    only(&|it| it.released_at().is_none_or(|at| Some(at) == newest)).filter(|_| !is_stale)
+    only(&|volume| volume.released_at().is_none_or(|at| Some(at) == newest)).filter(|_| !is_stale)
 }
 
 fn has_declared_class(
@@ -212,5 +221,7 @@ fn has_declared_class(
 ) -> bool {
     let set = input.desired.objects.get(&pool.stateful_set);
     let template = set.and_then(|set| pool.names.template_of_claim(&set.manifest, &volume.claim));
-    template.is_some_and(|it| ClaimView(it).class_name() == volume.live.as_volume().class_name())
+    template.is_some_and(|template| {
+        ClaimView(template).class_name() == volume.live.as_volume().class_name()
+    })
 }

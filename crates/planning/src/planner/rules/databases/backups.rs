@@ -149,12 +149,12 @@ fn is_upgrade_blocking_backup(input: &PlanInput<'_>, cluster: &ClusterModel<'_>)
 
 fn describe_age(input: &PlanInput<'_>, backup: &BackupSpec) -> String {
     let backups = cache::read_current(input.stack, input.observed, backup);
-    let age = |it: &BackupSummary| {
-        approximate_duration(input.observed.time.saturating_sub(it.time).max(0).unsigned_abs())
+    let age = |backup: &BackupSummary| {
+        approximate_duration(input.observed.time.saturating_sub(backup.time).max(0).unsigned_abs())
     };
     let (cluster, address) = (input.stack.cluster_address(&backup.cluster), backup.address());
     let drill = format!("To verify it, run `tsinfra drill STACK {}`.", backup.name);
-    match (backups.last(), backups.iter().rfind(|it| it.verified.is_some())) {
+    match (backups.last(), backups.iter().rfind(|backup| backup.verified.is_some())) {
         (None, _) => format!(
             "Warning: {address} has no backup of {cluster}. To take one, run `tsinfra backup STACK {}`.",
             backup.name
@@ -243,13 +243,13 @@ fn loader_and_target(
         running_members(cluster).map_err(|why| RefusalDraft::new(why.to_string(), SEE_STATUS))?;
     let topology = cluster.topology;
     let is_declared = |pod: &&String| {
-        cluster.pools.iter().flat_map(|it| &it.addresses).any(|it| host(it) == *pod)
+        cluster.pools.iter().flat_map(|pool| &pool.addresses).any(|address| host(address) == *pod)
     };
     let loader = members.iter().find(is_declared).or(members.first()).cloned().unwrap_or_default();
-    let has_name = |it: &String| it.eq_ignore_ascii_case(target);
-    if !topology
-        .is_some_and(|it| it.databases.keys().chain(it.database_options.keys()).any(has_name))
-    {
+    let has_name = |name: &String| name.eq_ignore_ascii_case(target);
+    if !topology.is_some_and(|topology| {
+        topology.databases.keys().chain(topology.database_options.keys()).any(has_name)
+    }) {
         return Ok((loader, RestoreTarget::New));
     }
     let consent = format!("{}.database.{target}.overwrite", cluster.address);

@@ -69,7 +69,7 @@ fn is_tls_enabled(cluster: &ClusterModel<'_>) -> Option<bool> {
 pub fn warn_deleted(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let mut found = Findings::default();
     let has_change = |key: &ObjectKey, kind: Kind, operation: ChangeOperation| {
-        key.kind == kind && changes.get(key).is_some_and(|it| it.operation == operation)
+        key.kind == kind && changes.get(key).is_some_and(|change| change.operation == operation)
     };
     let clusters_with = |kind: Kind, operation: ChangeOperation| -> BTreeSet<&str> {
         let all = ownership::owned(input).filter(|(key, _)| has_change(key, kind, operation));
@@ -77,7 +77,7 @@ pub fn warn_deleted(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     };
     let deleted = clusters_with(Kind::Secret, ChangeOperation::Delete);
     let kept = clusters_with(Kind::PersistentVolumeClaim, ChangeOperation::Keep);
-    let both: Vec<String> = deleted.intersection(&kept).map(|it| (*it).to_owned()).collect();
+    let both: Vec<String> = deleted.intersection(&kept).map(|name| (*name).to_owned()).collect();
     for cluster in both {
         found.note(format!(
             "This plan deletes the certificates of {} but keeps its data. If you create the cluster again, its clients \
@@ -122,7 +122,7 @@ fn refuse_upgrade(cluster: &ClusterModel<'_>) -> Findings {
     if cluster
         .pools
         .iter()
-        .any(|pool| pool.live.is_some_and(|it| tag(&it.value) != tag(pool.manifest)))
+        .any(|pool| pool.live.is_some_and(|live| tag(&live.value) != tag(pool.manifest)))
     {
         let reason =
             "cannot check the upgrade while expired certificates keep the database from responding";

@@ -42,14 +42,15 @@ fn check_secret(
                     `tls.key` and `ca.crt`. If cert-manager issues the certificate, wait until the Certificate is Ready";
         found.block(&cluster.address, Rule::Credentials, reason, help);
     }
-    let is_served = served.iter().flatten().any(|it| it.secret == secret.name);
+    let is_served = served.iter().flatten().any(|certificate| certificate.secret == secret.name);
     let is_generated = cluster.declared.tls_secret().is_none();
     if is_generated && is_served && !input.observed.objects.contains_key(secret) {
         let mounts = |set: &&ObjectKey| {
             let live = input.observed.objects.get(*set);
-            live.and_then(|it| ServedCertificate::of(certificates::template(&it.value)?)).is_some()
+            live.and_then(|set| ServedCertificate::of(certificates::template(&set.value)?))
+                .is_some()
         };
-        let sets: Vec<&str> = cluster.sets().filter(mounts).map(|it| it.name.as_str()).collect();
+        let sets: Vec<&str> = cluster.sets().filter(mounts).map(|set| set.name.as_str()).collect();
         let help = format!(
             "restore the Secret from a backup. If you have no backup, run `kubectl -n {} delete statefulset {}` and apply \
              again. Deleting the StatefulSets causes downtime, and clients then need the new `ca.crt`",
@@ -97,7 +98,7 @@ fn client_notes(
              forwarding. If you cannot forward ports, keep `http://` in `connect.url` until this apply is complete."
                 .to_owned()
         }));
-    } else if served.iter().flatten().any(|it| it.secret != secret.name) {
+    } else if served.iter().flatten().any(|certificate| certificate.secret != secret.name) {
         notes.push(format!(
             "Warning: this plan moves {address} to the certificate in a different Secret. To avoid downtime, clients must \
              {trust}, and keep trusting the previous CA until the last member has restarted."
@@ -111,7 +112,7 @@ fn client_notes(
 fn check_settings(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let (declared, engine, address) = (cluster.declared, cluster.engine, &cluster.address);
-    let tables = declared.pools.values().map(|it| (&it.settings, &it.secret_settings));
+    let tables = declared.pools.values().map(|pool| (&pool.settings, &pool.secret_settings));
     let tables = tables.chain([(&declared.settings, &declared.secret_settings)]);
     let names = tables.flat_map(|(literal, secret)| {
         let is_off = |value: &str| ["", "0", "false"].contains(&value);
@@ -126,9 +127,10 @@ fn check_settings(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings
         let variable = engine.setting_variable(name);
         let sets = input.observed.sets_of(cluster.name);
         let templates: Vec<_> =
-            sets.filter_map(|(_, it)| certificates::template(&it.value)).collect();
-        let mut containers = templates.iter().filter_map(|it| PodView(it).main_container());
-        let is_existing = containers.any(|it| it.variable(&variable).is_some())
+            sets.filter_map(|(_, set)| certificates::template(&set.value)).collect();
+        let mut containers =
+            templates.iter().filter_map(|template| PodView(template).main_container());
+        let is_existing = containers.any(|container| container.variable(&variable).is_some())
             || templates.is_empty() && input.observed.stored_cluster_id(cluster.name).is_some();
         let reason = format!("setting `{name}` does not encrypt traffic: {}", unsupported.reason);
         if is_existing || declared.image.repository.is_some() {

@@ -43,9 +43,13 @@ pub fn note_node_port(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
     let mut found = Findings::default();
     let ExposeKind::NodePort(Some(port)) = cluster.declared.expose.kind else { return found };
     let service = services::client_key(input.stack, cluster.declared);
-    let mut held =
-        input.observed.objects.get(&service).into_iter().flat_map(|it| it.as_service().ports());
-    if !NODE_PORTS.contains(&port) && !held.any(|it| it.node_port() == Some(port.into())) {
+    let mut held = input
+        .observed
+        .objects
+        .get(&service)
+        .into_iter()
+        .flat_map(|service| service.as_service().ports());
+    if !NODE_PORTS.contains(&port) && !held.any(|held| held.node_port() == Some(port.into())) {
         let (first, last) = NODE_PORTS.into_inner();
         let note = format!(
             "Node port {port} of {} is outside the default range, {first} to {last}. The apply fails unless the API \

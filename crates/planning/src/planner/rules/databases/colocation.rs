@@ -97,7 +97,7 @@ impl<'a> Colocation<'a> {
     /// Counts the region groups in `closer` that end up on fewer nodes or in fewer zones. `closer` may be empty.
     pub fn new(cluster: &'a str, closer: &SeparationLoss, cause: ColocationCause) -> Self {
         let counts = FailureDomain::ALL.into_iter().map(|domain| (domain, closer.count(domain)));
-        let groups = counts.filter(|(_, n)| *n > 0).map(|(it, n)| (it, Some(n))).collect();
+        let groups = counts.filter(|(_, n)| *n > 0).map(|(domain, n)| (domain, Some(n))).collect();
         Self { cluster, groups, cause }
     }
 
@@ -135,8 +135,10 @@ impl<'a> Colocation<'a> {
     /// Fails if replicas end up on fewer nodes or zones without `--consent`. If the user has consented, adds a warning instead.
     fn check(&self, input: &PlanInput<'_>, found: &mut Findings) -> Result<(), RefusalDraft> {
         let Some((widest, _)) = self.groups.last() else { return Ok(()) };
-        let consents =
-            self.groups.iter().map(|(it, _)| consent_address(input.stack, self.cluster, *it));
+        let consents = self
+            .groups
+            .iter()
+            .map(|(domain, _)| consent_address(input.stack, self.cluster, *domain));
         let consents: Vec<String> = consents.collect();
         let given = consents.iter().filter(|consent| found.use_consent(input, consent)).count();
         let ((because, fix), domain) = (self.cause.describe(), domain_name(*widest));
@@ -155,11 +157,12 @@ impl<'a> Colocation<'a> {
 
     /// Describes the risk, for example `the replicas of 4 region groups would end up in fewer zones`.
     fn effect(&self, input: &PlanInput<'_>) -> String {
-        let engine = input.stack.clusters.get(self.cluster).map(|it| driver(it.engine));
+        let engine = input.stack.clusters.get(self.cluster).map(|cluster| driver(cluster.engine));
         let noun = engine.map_or("group", |engine| engine.info().terms.group);
         let verb = if matches!(self.cause, ColocationCause::NoTarget) { "would" } else { "may" };
         let clause = |(domain, groups): &(FailureDomain, Option<usize>)| {
-            let groups = groups.map_or_else(|| format!("some {noun}s"), |it| count(it, noun));
+            let groups =
+                groups.map_or_else(|| format!("some {noun}s"), |groups| count(groups, noun));
             let place = match domain {
                 FailureDomain::Host => "on fewer Kubernetes nodes",
                 FailureDomain::Zone => "in fewer zones",
@@ -171,7 +174,8 @@ impl<'a> Colocation<'a> {
 
     /// Adds a note that stays in any partial plan that includes the cluster's StatefulSets.
     fn note(&self, input: &PlanInput<'_>, found: &mut Findings, text: String) {
-        let pools = input.desired.clusters.get(self.cluster).into_iter().flat_map(|it| &it.pools);
+        let pools =
+            input.desired.clusters.get(self.cluster).into_iter().flat_map(|cluster| &cluster.pools);
         let live = input.observed.sets_of(self.cluster).map(|(set, _)| set);
         found.note_for(pools.map(|pool| &pool.stateful_set).chain(live), text);
     }

@@ -43,7 +43,7 @@ pub fn defer_unsafe_changes(
         pools.any(|pool| is_restarting(input, planned, pool))
     };
     changes.retain(
-        |it| !matches!(&it.condition, DatabaseCondition::ReadOnly { address } if restarts(address)),
+        |change| !matches!(&change.condition, DatabaseCondition::ReadOnly { address } if restarts(address)),
     );
     let is_quorum_change = |change: &DatabaseChange| {
         matches!(
@@ -56,7 +56,7 @@ pub fn defer_unsafe_changes(
     let removes_voter =
         |change: &DatabaseChange| matches!(change.condition, DatabaseCondition::NotVoter { .. });
     let is_declared =
-        |address: &String| cluster.pools.iter().any(|it| it.addresses.contains(address));
+        |address: &String| cluster.pools.iter().any(|pool| pool.addresses.contains(address));
     let is_lost = |(address, member): &(&String, &TopologyMember)| {
         member.state == MemberState::Unknown && !is_declared(address)
     };
@@ -90,8 +90,8 @@ pub fn defer_unsafe_changes(
 /// Whether this plan or an unfinished rollout restarts a pool's members.
 fn is_restarting(input: &PlanInput<'_>, planned: &Changes, pool: &DesiredPool) -> bool {
     let change = planned.get(&pool.stateful_set);
-    change.is_some_and(|it| {
-        it.fields.iter().any(|field| restarts_members(input, &pool.stateful_set, field))
+    change.is_some_and(|change| {
+        change.fields.iter().any(|field| restarts_members(input, &pool.stateful_set, field))
     }) || crate::planner::facts::membership::members::is_rolling(input, pool)
 }
 
@@ -163,7 +163,9 @@ pub fn warn(
     }
     for pool in declared.pools.values() {
         let address = input.stack.pool_address(&declared.name, &pool.name);
-        for name in pool.settings.keys().filter(|it| engine.is_global_setting(&spec.version, it)) {
+        for name in
+            pool.settings.keys().filter(|name| engine.is_global_setting(&spec.version, name))
+        {
             found.note(format!(
                 "Warning: `{name}` is a global setting, so changing it in {address} has no effect. Move the setting to \
                  `settings` in {cluster_address}.{}.",

@@ -20,13 +20,16 @@ pub fn check_fixed_settings(
 ) -> Findings {
     let mut found = Findings::default();
     let now = fixed_settings(pool);
-    let Some(before) = cluster.state.and_then(|it| it.immutable_settings.get(&pool.name)) else {
+    let Some(before) = cluster.state.and_then(|state| state.immutable_settings.get(&pool.name))
+    else {
         return found;
     };
     // Adding or removing a volume also changes derived settings, and already has its own refusal.
     let address = pool.address.to_string();
-    let has_other_volumes =
-        earlier.refusals.iter().any(|it| it.rule == Rule::KeptClaims && it.address == address);
+    let has_other_volumes = earlier
+        .refusals
+        .iter()
+        .any(|refusal| refusal.rule == Rule::KeptClaims && refusal.address == address);
     let is_set_in_stack = |setting: &str| {
         pool.cluster.settings.contains_key(setting) || pool.declared.settings.contains_key(setting)
     };

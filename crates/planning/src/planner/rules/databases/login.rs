@@ -67,7 +67,7 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
 
 /// A warning for each cluster that is reachable from outside Kubernetes and has no `credentials`.
 pub fn exposed_default_passwords(stack: &Stack) -> impl Iterator<Item = String> {
-    stack.clusters.values().filter(|it| has_default_password(it)).filter_map(|cluster| {
+    stack.clusters.values().filter(|cluster| has_default_password(cluster)).filter_map(|cluster| {
         let service = match cluster.expose.kind {
             ExposeKind::ClusterIp => return None,
             ExposeKind::NodePort(_) => "NodePort",
@@ -112,7 +112,8 @@ pub fn check_missing_secret(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -
     let Some(secret) = secret.filter(|key| !input.observed.objects.contains_key(key)) else {
         return found;
     };
-    let has_default = cluster.topology.is_some_and(|it| it.login == Login::VendorDefault);
+    let has_default =
+        cluster.topology.is_some_and(|topology| topology.login == Login::VendorDefault);
     let has_members = ownership::owned_by_cluster(input, cluster.name)
         .any(|(key, _)| matches!(key.kind, Kind::StatefulSet | Kind::PersistentVolumeClaim));
     if has_members && !has_default {
@@ -141,13 +142,13 @@ pub fn warn_cached_login(input: &PlanInput<'_>, changes: &Changes) -> Findings {
         };
         let seconds = |pod: &Value| {
             variable(pod, cache.name)
-                .and_then(|it| it.parse().ok())
+                .and_then(|value| value.parse().ok())
                 .unwrap_or(cache.default_seconds)
         };
         let restarts = |set: &ObjectKey| {
-            changes
-                .get(set)
-                .is_some_and(|it| it.fields.iter().any(|field| restarts_members(input, set, field)))
+            changes.get(set).is_some_and(|change| {
+                change.fields.iter().any(|field| restarts_members(input, set, field))
+            })
         };
         let serving = cluster
             .pools

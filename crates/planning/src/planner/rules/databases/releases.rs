@@ -42,8 +42,9 @@ fn refuse_unusable(input: &PlanInput<'_>, found: &mut Findings, model: &ClusterM
         Unsupported::new(reason, format!("use {oldest} or a later release"))
     });
     let Some(unsupported) = too_old.or_else(|| engine.check_release(release).err()) else { return };
-    let responds =
-        model.topology.is_some_and(|it| version_numbers(&it.version) >= version_numbers(release));
+    let responds = model
+        .topology
+        .is_some_and(|topology| version_numbers(&topology.version) >= version_numbers(release));
     if !responds {
         // A rolling restart needs the cluster state, so it cannot upgrade such pods.
         let mut sets: Vec<&str> = model.sets().map(|set| set.name.as_str()).collect();
@@ -90,7 +91,7 @@ fn variable_warnings(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<S
     let mut warnings = Vec::new();
     for pool in &cluster.pools {
         let container = StatefulSetView(pool.manifest).template().main_container();
-        for (name, value) in container.into_iter().flat_map(|it| it.literal_env()) {
+        for (name, value) in container.into_iter().flat_map(|container| container.literal_env()) {
             let Some(warning) = cluster.engine.variable_change_warning(name, value) else {
                 continue;
             };

@@ -56,7 +56,7 @@ pub fn steps_of<'a>(
     name: &str,
 ) -> Vec<(&'a StepId, &'a Step)> {
     let live = input.observed.sets_of(name).map(|(set, _)| set.name.as_str());
-    let pools = input.desired.clusters.get(name).into_iter().flat_map(|it| &it.pools);
+    let pools = input.desired.clusters.get(name).into_iter().flat_map(|cluster| &cluster.pools);
     plan.steps.about(live.chain(pools.map(|pool| pool.stateful_set.name.as_str())).chain([name]))
 }
 
@@ -69,7 +69,7 @@ fn implicit_async_warning(cluster: &ClusterModel<'_>) -> Option<String> {
             || declared.settings.contains_key(setting)
             || pool.declared.settings.contains_key(setting)
     };
-    let pools = cluster.pools.iter().filter(|it| it.role != Role::Control && !is_chosen(it));
+    let pools = cluster.pools.iter().filter(|pool| pool.role != Role::Control && !is_chosen(pool));
     let is_async = pools.map(|pool| &pool.manifest["spec"]["template"]).any(|template| {
         durability(declared.engine, template) == Some(Durability::Async)
             && lag_source(&cluster.database, template) != LagSource::Synchronous
@@ -115,8 +115,10 @@ fn check_unclean_stops(
     let topology = cluster.topology.filter(|_| !damaged.is_empty())?;
     let steps = steps_of(input, draft, cluster.name);
     let catch_ups = steps.iter().filter_map(|(_, step)| step.catch_up_before());
-    let sources: BTreeSet<&str> =
-        catch_ups.flat_map(|it| it.copy_sources(topology)).map(|it| host(it)).collect();
+    let sources: BTreeSet<&str> = catch_ups
+        .flat_map(|catch_up| catch_up.copy_sources(topology))
+        .map(|address| host(address))
+        .collect();
     let all: Vec<&str> = damaged.iter().map(String::as_str).collect();
     let used: Vec<&str> = all.iter().copied().filter(|pod| sources.contains(pod)).collect();
     let describe = |pods: &[&str]| describe_unrepaired(input.observed, &cluster.database, pods);
@@ -178,11 +180,12 @@ fn repair<'a>(
         )
     })?;
     let topology = reachable_topology(cluster)?;
-    let holds_data =
-        |address: &&str| topology.data_groups.values().any(|it| it.holders.contains(*address));
+    let holds_data = |address: &&str| {
+        topology.data_groups.values().any(|group| group.holders.contains(*address))
+    };
     let addresses = damaged.iter().filter_map(|pod| Some(topology.on_host(pod)?.0.as_str()));
     let addresses: Vec<&str> = addresses.filter(holds_data).collect();
-    let pool = cluster.storage_pools().max_by_key(|it| pool_bytes(input, it));
+    let pool = cluster.storage_pools().max_by_key(|pool| pool_bytes(input, pool));
     let Some(pool) = pool.filter(|_| !addresses.is_empty()) else {
         let reason = "the specified members hold no replicated data regions";
         return Err(RefusalDraft::new(

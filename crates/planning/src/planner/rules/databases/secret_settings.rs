@@ -19,7 +19,8 @@ pub fn pending_changes(
 ) -> Result<Vec<DatabaseChange>, Vec<Unsupported>> {
     let mut changes = Vec::new();
     for (name, secret) in secret_settings::for_statements(cluster) {
-        let current = topology.settings.iter().find(|(it, _)| it.eq_ignore_ascii_case(&name));
+        let current =
+            topology.settings.iter().find(|(setting, _)| setting.eq_ignore_ascii_case(&name));
         if current.is_none() && !topology.version.is_empty() && !topology.settings.is_empty() {
             let reason =
                 format!("{} {} has no setting `{name}`", cluster.engine.title(), topology.version);

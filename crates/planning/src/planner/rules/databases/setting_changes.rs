@@ -62,8 +62,8 @@ fn effects(
         let Some(change) = change else { continue };
         let mut changed = changed_settings(declared, pool, change);
         // A tsinfra upgrade can revise the variable of a setting, and then has its own note.
-        changed.retain(|_, it| {
-            restarts_members(input, set, it) || online_settings::is_field(input, set, it)
+        changed.retain(|_, field| {
+            restarts_members(input, set, field) || online_settings::is_field(input, set, field)
         });
         for (setting, field) in changed {
             let effect = effects.entry(setting.to_owned()).or_default();
@@ -116,13 +116,13 @@ fn changed_settings<'a>(
             .iter()
             .copied()
             .chain(known)
-            .find(|it| engine.setting_variable(it) == variable)?;
+            .find(|name| engine.setting_variable(name) == variable)?;
         Some((name, field))
     };
     change
         .fields
         .iter()
-        .filter(|it| is_in_template(&pool.stateful_set, it))
+        .filter(|field| is_in_template(&pool.stateful_set, field))
         .filter_map(setting)
         .collect()
 }

@@ -32,14 +32,14 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
             .objects
             .get(&pool.stateful_set)
             .and_then(|live| live.as_set().replicas());
-        let current = live.and_then(|it| u32::try_from(it).ok()).unwrap_or(0);
+        let current = live.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(0);
         let is_new = |ordinal| {
             let claim = input.stack.names.claim(&pool.stateful_set, VolumeContent::Data, ordinal);
             input
                 .observed
                 .objects
                 .get(&claim)
-                .is_none_or(|it| it.annotation(ANNOTATION_MEMBER).is_none())
+                .is_none_or(|live| live.annotation(ANNOTATION_MEMBER).is_none())
         };
         current > pool.replicas() || (current..pool.replicas()).any(is_new)
     };

@@ -24,7 +24,8 @@ pub fn check_stop(
     pools: &[LivePool<'_>],
 ) -> Findings {
     let mut found = Findings::default();
-    for member in pools.iter().flat_map(|pool| &pool.members).filter(|it| it.pod.is_some()) {
+    for member in pools.iter().flat_map(|pool| &pool.members).filter(|member| member.pod.is_some())
+    {
         for (claim, _) in member.claims.iter().filter(|(_, live)| live.is_terminating()) {
             let name = &member.key.name;
             found.block(
@@ -66,8 +67,8 @@ pub fn why_degraded(
     let mut down: BTreeSet<&str> = topology
         .members
         .keys()
-        .filter(|it| topology.is_unreachable(it))
-        .map(|it| host(it))
+        .filter(|address| topology.is_unreachable(address))
+        .map(|address| host(address))
         .collect();
     for pool in pools {
         for member in &pool.members {

@@ -40,7 +40,9 @@ pub fn describe(address: &ResourceAddress, shutdown: Shutdown) -> String {
 pub fn hold_back(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
     let clusters = input.model.clusters.iter().filter(|_| plan.purpose == PlanPurpose::Apply);
     let stopped: Vec<(&ClusterModel<'_>, Shutdown)> = clusters
-        .filter_map(|it| Some((it, input.observed.shutdown(&input.stack.name, it.name)?)))
+        .filter_map(|cluster| {
+            Some((cluster, input.observed.shutdown(&input.stack.name, cluster.name)?))
+        })
         .collect();
     if stopped.is_empty() {
         return plan;
@@ -64,15 +66,18 @@ pub fn hold_back(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
     }
     // The other refusals of a changed cluster would only report that its database does not respond.
     let others = std::mem::take(&mut plan.refusals).into_iter();
-    refusals
-        .extend(others.filter(|it| cluster_of(it, &parts).is_none_or(|it| !held.contains(&it))));
+    refusals.extend(others.filter(|refusal| {
+        cluster_of(refusal, &parts).is_none_or(|cluster| !held.contains(&cluster))
+    }));
     refusals.sort();
-    let excludes = stopped.iter().map(|(it, _)| Address::ObjectOwner(it.address.clone())).collect();
+    let excludes =
+        stopped.iter().map(|(cluster, _)| Address::ObjectOwner(cluster.address.clone())).collect();
     let mut plan = Selection { excludes, ..Selection::default() }.filter_plan(plan, &parts);
-    let names: BTreeSet<&str> = stopped.iter().map(|(it, _)| it.name).collect();
-    let current: BTreeSet<&str> = stopped.iter().map(|(it, _)| it.address.name()).collect();
-    plan.databases.retain(|it| !names.contains(it.cluster.as_str()));
-    plan.impacts.retain(|it| !current.contains(it.cluster.as_str()));
+    let names: BTreeSet<&str> = stopped.iter().map(|(cluster, _)| cluster.name).collect();
+    let current: BTreeSet<&str> =
+        stopped.iter().map(|(cluster, _)| cluster.address.name()).collect();
+    plan.databases.retain(|database| !names.contains(database.cluster.as_str()));
+    plan.impacts.retain(|impact| !current.contains(impact.cluster.as_str()));
     Plan { refusals, selection: None, ..plan }
 }
 

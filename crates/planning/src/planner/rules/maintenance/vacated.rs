@@ -16,14 +16,16 @@ pub fn conclusions(input: &PlanInput<'_>, node: VacatedNode<'_>) -> Vec<String> 
         set.is_some_and(|set| input.desired.pool_of(&set).is_some())
             || volume
                 .claim_ref()
-                .and_then(|it| input.observed.objects.get(&it))
+                .and_then(|claim| input.observed.objects.get(&claim))
                 .is_some_and(is_ours)
     };
     let volumes = input.observed.of_kind(Kind::PersistentVolume);
-    let volumes = volumes.filter(|(_, it)| node.has_volume(it) && (is_ours(it) || was_ours(it)));
+    let volumes = volumes
+        .filter(|(_, volume)| node.has_volume(volume) && (is_ours(volume) || was_ours(volume)));
     let mut remaining: Vec<String> =
         volumes.map(|(key, live)| describe_volume(input, key, live)).collect();
-    let pods = input.observed.of_kind(Kind::Pod).filter(|(_, it)| is_ours(it) && node.has_pod(it));
+    let pods =
+        input.observed.of_kind(Kind::Pod).filter(|(_, pod)| is_ours(pod) && node.has_pod(pod));
     remaining.extend(pods.map(|(key, _)| {
         format!("{key} belongs to a helper Job. `tsinfra apply STACK` deletes it.")
     }));
@@ -42,8 +44,8 @@ pub fn conclusions(input: &PlanInput<'_>, node: VacatedNode<'_>) -> Vec<String> 
 
 fn describe_volume(input: &PlanInput<'_>, key: &ObjectKey, volume: &LiveObject) -> String {
     let claim = volume.claim_ref();
-    let bound = claim.as_ref().and_then(|it| input.observed.objects.get(it));
-    let is_bound = bound.is_some_and(|it| it.as_claim().volume_name() == Some(&key.name));
+    let bound = claim.as_ref().and_then(|claim| input.observed.objects.get(claim));
+    let is_bound = bound.is_some_and(|claim| claim.as_claim().volume_name() == Some(&key.name));
     match claim {
         Some(claim) if is_bound => format!(
             "Warning: {key} holds the retained data of {claim}. Removing the node causes data loss if you still need that data."

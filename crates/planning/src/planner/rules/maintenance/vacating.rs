@@ -88,8 +88,9 @@ fn check_cordon(
 ) -> Findings {
     let mut found = Findings::default();
     let Some(live) = node.live else { return found };
-    let is_accepted = |it: &&Resident<'_>| {
-        it.pool
+    let is_accepted = |resident: &&Resident<'_>| {
+        resident
+            .pool
             .live
             .is_some_and(|set| scheduling::mismatch(set.as_set().template(), &live.value).is_none())
     };
@@ -118,7 +119,8 @@ fn check_undeclared(
     node: VacatedNode<'_>,
     residents: &[Resident<'_>],
 ) -> Findings {
-    let (mut found, known) = (Findings::default(), residents.iter().map(|it| &it.member.key));
+    let (mut found, known) =
+        (Findings::default(), residents.iter().map(|resident| &resident.member.key));
     let known: BTreeSet<&ObjectKey> = known.collect();
     for (key, pod) in input.observed.of_kind(Kind::Pod).filter(|(_, pod)| node.has_pod(pod)) {
         let is_member =
@@ -211,8 +213,12 @@ fn no_destination(
 ) -> RefusalDraft {
     let local = node_capacity::local_volumes(input, resident.pool.declared).into_iter();
     let volumes: Vec<String> = local
-        .map(|it| {
-            format!("a volume of at least {} to {}", it.size, input.stack.tier_address(&it.tier))
+        .map(|storage| {
+            format!(
+                "a volume of at least {} to {}",
+                storage.size,
+                input.stack.tier_address(&storage.tier)
+            )
         })
         .collect();
     let add_volumes = |node: &str| {
@@ -257,12 +263,14 @@ fn shared_domains(
     let is_peer = |role: Role| {
         role != Role::Compute && (role == Role::Control) == (pool.role == Role::Control)
     };
-    let peers = cluster.pools.iter().filter(|it| is_peer(it.role) && is_peer(pool.role));
-    let peers = peers.flat_map(|it| &it.members).filter(|it| it.key != member.key);
-    let peers: Vec<&LiveObject> = peers.filter_map(|it| destinations.node_of(&it.key)).collect();
+    let peers = cluster.pools.iter().filter(|peer| is_peer(peer.role) && is_peer(pool.role));
+    let peers = peers.flat_map(|peer| &peer.members).filter(|peer| peer.key != member.key);
+    let peers: Vec<&LiveObject> =
+        peers.filter_map(|peer| destinations.node_of(&peer.key)).collect();
     let is_lost = |(_, label): &(FailureDomain, &str)| {
         let used: BTreeSet<&str> = peers.iter().filter_map(|node| node.label(label)).collect();
-        let is_shared = |node: &LiveObject| node.label(label).is_some_and(|it| used.contains(it));
+        let is_shared =
+            |node: &LiveObject| node.label(label).is_some_and(|domain| used.contains(domain));
         !vacated.live.is_some_and(is_shared) && nodes.iter().any(|node| is_shared(node))
     };
     let all = [(FailureDomain::Host, LABEL_HOSTNAME), (FailureDomain::Zone, LABEL_ZONE)];

@@ -35,7 +35,7 @@ pub fn needs_node_list(
             || desired
                 .clusters
                 .values()
-                .any(|it| regions::separation::movable_replicas(observed, it).is_some())
+                .any(|cluster| regions::separation::movable_replicas(observed, cluster).is_some())
             || !regions::clusters_needing_replica_map(stack, operation, desired, observed)
                 .is_empty())
 }
@@ -44,7 +44,7 @@ pub fn needs_node_list(
 pub fn warn(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let pools = pools_with_new_pods(input.stack, input.desired, input.observed);
-    let sets: BTreeSet<_> = pools.iter().map(|it| it.set).collect();
+    let sets: BTreeSet<_> = pools.iter().map(|pool| pool.set).collect();
     for pool in input.model.pools().filter(|pool| sets.contains(&pool.stateful_set)) {
         let nodes = input.observed.of_kind(Kind::Node).map(|(_, node)| node);
         let eligible = nodes.filter(|node| why_unschedulable(node, &pool.declared.pod).is_none());

@@ -64,7 +64,7 @@ pub fn refusal(
             let elsewhere = if input
                 .model
                 .pool(&pool.stateful_set)
-                .is_none_or(|it| nodes::has_node_local_volumes(input, it))
+                .is_none_or(|model| nodes::has_node_local_volumes(input, model))
             {
                 String::new()
             } else {

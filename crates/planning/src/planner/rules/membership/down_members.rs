@@ -21,14 +21,14 @@ pub fn find(
 ) -> Vec<String> {
     let (mut missing, targets) = (BTreeSet::new(), StepTargets::from_plan(plan));
     let is_stopped = |name: &str| input.observed.shutdown(&input.stack.name, name).is_some();
-    for cluster in input.model.clusters.iter().filter(|it| !is_stopped(it.name)) {
+    for cluster in input.model.clusters.iter().filter(|cluster| !is_stopped(cluster.name)) {
         let is_left = |pool: &&PoolModel<'_>| {
             selection.selects(&pool.stateful_set, parts)
                 && !targets.objects.contains(&pool.stateful_set)
         };
         for member in cluster.pools.iter().filter(is_left).flat_map(|pool| &pool.members) {
             let serves = member.is_serving()
-                && cluster.topology.is_none_or(|it| it.running(member.address).is_ok());
+                && cluster.topology.is_none_or(|topology| topology.running(member.address).is_ok());
             if !serves && !targets.names.contains(member.key.name.as_str()) {
                 missing.insert(member.key.name.clone());
             }
@@ -36,7 +36,7 @@ pub fn find(
         let listed = cluster.topology.into_iter().flat_map(|topology| &topology.members);
         let lost = listed.filter(|(address, member)| {
             let removes_member =
-                |it: &Step| matches!(&it.until, Until::MemberRemoved { address: departing, .. } if departing == *address);
+                |step: &Step| matches!(&step.until, Until::MemberRemoved { address: departing, .. } if departing == *address);
             member.state == MemberState::Unknown
                 && !cluster.declares(address)
                 && selection.is_all()
@@ -62,7 +62,7 @@ impl<'a> StepTargets<'a> {
             targets.objects.extend(step.action.object());
             match &step.until {
                 Until::Joined { addresses, .. } => {
-                    targets.names.extend(addresses.iter().map(|it| host(it)))
+                    targets.names.extend(addresses.iter().map(|address| host(address)))
                 }
                 Until::RolledOut { object, .. }
                 | Until::MemberRejoined { object, .. }

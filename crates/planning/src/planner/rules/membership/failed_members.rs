@@ -245,7 +245,10 @@ pub fn note_stuck_pods(input: &PlanInput<'_>, cluster: &str) -> Findings {
 /// Refuses to wait for members with new, empty volumes. The database rejects them because it still expects the old members.
 fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
     for pool in input.model.pools() {
-        let all = pool.members.iter().filter_map(|it| DeadMember::from_pod(input, it.key.clone()));
+        let all = pool
+            .members
+            .iter()
+            .filter_map(|member| DeadMember::from_pod(input, member.key.clone()));
         let needs_replacement = |lost: &DeadMember<'_>| {
             lost.has_new_volumes(input) && !input.is_declared_lost(&lost.pod)
         };

@@ -83,7 +83,8 @@ fn changes<'a>(
         return changes;
     }
     let impacts = plan.impacts.iter().filter(|impact| impact.cluster == current_name);
-    for region_move in impacts.filter_map(|impact| impact.moving.as_ref()).flat_map(|it| &it.moves)
+    for region_move in
+        impacts.filter_map(|impact| impact.moving.as_ref()).flat_map(|moving| &moving.moves)
     {
         changes.entry(&region_move.to).or_default().0 += 1;
         changes.entry(&region_move.from).or_default().1 += 1;

@@ -26,7 +26,7 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     for (index, member) in pool.members.iter().enumerate().rev() {
         let restarts = member.pod.is_some_and(|pod| has_old_template(input, pool, pod, changes));
         // A member without volumes has not run yet, or is being replaced.
-        let has_data = member.storage.iter().any(|it| !is_without_volume(input, &it.key));
+        let has_data = member.storage.iter().any(|volume| !is_without_volume(input, &volume.key));
         if restarts && has_data && !layout.restart(index) {
             let (why, help) = explain(&layout, &layout.members[index]);
             let reason =

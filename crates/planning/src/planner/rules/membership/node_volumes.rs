@@ -24,15 +24,19 @@ pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
     let mut stocks: BTreeMap<Vec<(&str, u64)>, AvailableVolumes<'_>> = BTreeMap::new();
     for pool in input.model.pools() {
         let local = node_capacity::local_volumes(input, pool.declared);
-        let addresses: BTreeSet<String> =
-            local.iter().map(|it| input.stack.tier_address(&it.tier).to_string()).collect();
-        let is_refused = earlier.refusals.iter().any(|it| addresses.contains(&it.address));
+        let addresses: BTreeSet<String> = local
+            .iter()
+            .map(|storage| input.stack.tier_address(&storage.tier).to_string())
+            .collect();
+        let is_refused =
+            earlier.refusals.iter().any(|refusal| addresses.contains(&refusal.address));
         let mut claims = pool.members.iter().flat_map(|member| &member.storage);
         if !local.is_empty()
             && !is_refused
-            && claims.any(|it| free_volumes::is_without_volume(input, &it.key))
+            && claims.any(|claim| free_volumes::is_without_volume(input, &claim.key))
         {
-            let wanted = local.iter().map(|it| (it.tier.as_str(), it.size.bytes())).collect();
+            let wanted =
+                local.iter().map(|storage| (storage.tier.as_str(), storage.size.bytes())).collect();
             let stock = stocks.entry(wanted);
             let stock =
                 stock.or_insert_with(|| AvailableVolumes::new(input, local, &free_volumes::free));

@@ -48,7 +48,7 @@ pub fn check_orphans(input: &PlanInput<'_>) -> Findings {
         let Some(replicas) = wanted.map(DesiredPool::replicas) else { continue };
         let mut undrained = pods.clone();
         undrained.retain(|(key, _)| {
-            wanted.is_some_and(|it| !orphans::is_decommissioned(input, cluster, it, key))
+            wanted.is_some_and(|pool| !orphans::is_decommissioned(input, cluster, pool, key))
         });
         let needed = orphans::replicas_needed(&undrained);
         if replicas < needed {

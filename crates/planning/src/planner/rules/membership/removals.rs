@@ -31,7 +31,7 @@ const NO_SPACE_FIX: &str =
 pub fn report_unready_members(departing_members: &[DepartingMember]) -> Findings {
     let mut found = Findings::default();
     let is_down = |member: &DepartingMember| {
-        member.listed.as_ref().is_some_and(|it| it.down_status.is_some())
+        member.listed.as_ref().is_some_and(|listed| listed.down_status.is_some())
     };
     for DepartingMember { pod, .. } in departing_members.iter().filter(|member| is_down(member)) {
         let text = format!(
@@ -47,7 +47,10 @@ pub fn report_unready_members(departing_members: &[DepartingMember]) -> Findings
 /// Whether the scale-in of one of the cluster's pools is already refused.
 pub fn is_refused(earlier: &Findings, regions: &RegionContext<'_>) -> bool {
     let pools = format!("{}.", regions.input.stack.cluster_address(regions.cluster));
-    earlier.refusals.iter().any(|it| it.rule == Rule::ScaleIn && it.address.starts_with(&pools))
+    earlier
+        .refusals
+        .iter()
+        .any(|refusal| refusal.rule == Rule::ScaleIn && refusal.address.starts_with(&pools))
 }
 
 pub fn warn_unknown_placement(input: &PlanInput<'_>, cluster: &str, why: &str) -> Findings {
@@ -56,7 +59,8 @@ pub fn warn_unknown_placement(input: &PlanInput<'_>, cluster: &str, why: &str) -
         return found;
     };
     if let Some(holder) = topology.members.values().find(|member| member.regions > 0) {
-        let pools = input.desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
+        let pools =
+            input.desired.clusters.get(cluster).into_iter().flat_map(|cluster| &cluster.pools);
         let storage_pools: Vec<&DesiredPool> =
             pools.filter(|pool| pool.role.stores_data()).collect();
         let (cluster, held) =
@@ -208,8 +212,8 @@ pub fn warn_permanent_members(input: &PlanInput<'_>, changes: &Changes) -> Findi
                 && number(&field.after) > number(&field.before)
         };
         let change = changes.get(&pool.stateful_set);
-        if change.is_some_and(|it| {
-            it.operation != ChangeOperation::Create && it.fields.iter().any(is_scale_out)
+        if change.is_some_and(|change| {
+            change.operation != ChangeOperation::Create && change.fields.iter().any(is_scale_out)
         }) {
             let (address, members) = (&pool.address, pool.replicas());
             let message = format!(

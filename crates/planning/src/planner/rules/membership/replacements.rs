@@ -84,7 +84,7 @@ pub fn describe_outage<'a>(input: &PlanInput<'a>, cluster: &str) -> &'a str {
     input
         .model
         .cluster(cluster)
-        .and_then(|it| it.outage)
+        .and_then(|cluster| cluster.outage)
         .map_or("no member is ready", |why| &why.message)
 }
 

@@ -73,7 +73,7 @@ pub fn is_template_revision(input: &PlanInput<'_>, key: &ObjectKey, change: &Cha
         is_in_template(key, field) && !restarts_members(input, key, field)
             || [ANNOTATION_TEMPLATE_REVISION, ANNOTATION_PENDING_RESTART]
                 .iter()
-                .any(|it| field.path.contains(it))
+                .any(|annotation| field.path.contains(annotation))
     };
     match change.operation {
         ChangeOperation::Keep => true,

@@ -88,8 +88,8 @@ pub fn warn_downtime(topology: &Topology, pool: &DesiredPool, restarts: usize) -
 pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
     let mut found = Findings::default();
     let pods = input.observed.pods_of(&pool.stateful_set).filter(|(_, pod)| !pod.is_terminating());
-    let remaining =
-        pods.filter(|(key, _)| names::ordinal(key).is_some_and(|it| it < pool.replicas()));
+    let remaining = pods
+        .filter(|(key, _)| names::ordinal(key).is_some_and(|ordinal| ordinal < pool.replicas()));
     let old =
         remaining.filter(|(_, pod)| members::has_old_template(input, pool, pod, false)).count();
     let restarts_none = |set: &LiveObject| !set.has_rolling_update();

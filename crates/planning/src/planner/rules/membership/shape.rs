@@ -143,7 +143,7 @@ fn check_role_change(found: &mut Findings, pool: &PoolModel<'_>) {
     if engine.info().drains_compute_members || has_role && engine.info().can_move_groups {
         return;
     }
-    let holder = pool.topology.and_then(|it| it.members.iter().find(holds));
+    let holder = pool.topology.and_then(|topology| topology.members.iter().find(holds));
     if let Some((address, member)) = holder.filter(|_| !pool.role.stores_data()) {
         let held = replica_count(member.regions, engine.info().terms);
         found.block(
@@ -185,7 +185,7 @@ fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluste
     let Some(pool) = pool.filter(|_| cluster.engine.info().joins_through_seed_pool) else { return };
     let old = undeclared_sets(input, cluster).find_map(|live| live.label(LABEL_POOL));
     if let Some(old) = old.filter(|_| pool.live.is_none()) {
-        let [old, new] = [old, &pool.name].map(|it| input.stack.pool_address(cluster.name, it));
+        let [old, new] = [old, &pool.name].map(|name| input.stack.pool_address(cluster.name, name));
         found.block(
             &new,
             Rule::Founder,

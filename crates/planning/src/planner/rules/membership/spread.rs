@@ -79,7 +79,8 @@ pub fn warn_crowded(input: &PlanInput<'_>) -> Findings {
         both.is_some_and(|(wanted, live)| wanted.changed_fields(live).is_empty())
     };
     if !input.operation.is_restart() {
-        for warning in warnings.filter(|it| it.is_for_plans && is_unchanged(it.set)) {
+        for warning in warnings.filter(|warning| warning.is_for_plans && is_unchanged(warning.set))
+        {
             found.note_for([warning.set], warning.text);
         }
     }
@@ -88,7 +89,7 @@ pub fn warn_crowded(input: &PlanInput<'_>) -> Findings {
 
 fn too_few_nodes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
     let in_use = layout.members.iter().filter_map(|member| member.node);
-    let in_use = in_use.filter(|it| layout.mismatch(it).is_none_or(|why| why.is_temporary()));
+    let in_use = in_use.filter(|node| layout.mismatch(node).is_none_or(|why| why.is_temporary()));
     let nodes = layout.open_nodes().iter().copied().chain(in_use);
     let nodes: BTreeSet<&str> = nodes.filter_map(|node| domain(node, Spread::Node)).collect();
     let members = layout.members.len();
@@ -103,7 +104,8 @@ fn too_few_nodes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
         ));
     }
     let mut taken = BTreeSet::new();
-    let mut tied = layout.members.iter().filter_map(|it| Some((&it.key.name, it.volume_node()?)));
+    let mut tied =
+        layout.members.iter().filter_map(|member| Some((&member.key.name, member.volume_node()?)));
     let (name, node) = tied.find(|(_, node)| !taken.insert(*node))?;
     Some(RefusalDraft::new(
         format!(
@@ -152,7 +154,8 @@ fn uneven_volumes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
             ),
         ));
     }
-    let tied = zones.nodes.keys().map(|it| format!("{} in {it}", zones.tied.get(it).unwrap_or(&0)));
+    let tied =
+        zones.nodes.keys().map(|zone| format!("{} in {zone}", zones.tied.get(zone).unwrap_or(&0)));
     let tied: Vec<String> = tied.collect();
     Some(RefusalDraft::new(
         format!(
@@ -170,9 +173,11 @@ fn unavailable_zone(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
     let open: BTreeSet<&str> = open.collect();
     let (share, larger) = zones.share();
     let tied = |zone: &str| zones.tied.get(zone).copied().unwrap_or(0);
-    let closed: Vec<&str> = zones.nodes.keys().copied().filter(|it| !open.contains(it)).collect();
+    let closed: Vec<&str> =
+        zones.nodes.keys().copied().filter(|zone| !open.contains(zone)).collect();
     let can_be_larger = open.len() + closed.iter().filter(|zone| tied(zone) > share).count();
-    let needed = closed.iter().find(|it| tied(it) < share + usize::from(can_be_larger < larger))?;
+    let needed =
+        closed.iter().find(|zone| tied(zone) < share + usize::from(can_be_larger < larger))?;
     Some(RefusalDraft::new(
         format!(
             "all eligible nodes in zone {needed} are down or cordoned, so the new members would get their volumes in \
@@ -185,8 +190,10 @@ fn unavailable_zone(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
 fn binds_immediately(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
     pool.tiers.iter().filter_map(|tier| input.stack.storage.get(tier)).any(|tier| {
         let key = ObjectKey::cluster_scoped(Kind::StorageClass, input.stack.storage_class(tier));
-        let desired = input.desired.objects.get(&key).map(|it| StorageClassView(&it.manifest));
-        let class = desired.or_else(|| input.observed.objects.get(&key).map(|it| it.as_class()));
+        let desired =
+            input.desired.objects.get(&key).map(|class| StorageClassView(&class.manifest));
+        let class =
+            desired.or_else(|| input.observed.objects.get(&key).map(|class| class.as_class()));
         class.is_some_and(|class| class.binding_mode() == Some("Immediate"))
     })
 }

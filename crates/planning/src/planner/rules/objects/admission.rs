@@ -37,8 +37,9 @@ impl PoolWithNewPods<'_> {
     /// Returns an unused ordinal for a dry-run pod: the first one without a pod, counting up from the current replica count.
     fn free_ordinal(&self, observed: &Observed) -> u64 {
         let members = self.live.and_then(|live| live.as_set().replicas());
-        let members = members.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
-        let is_free = |it: &u64| !observed.objects.contains_key(&member_pod::key(self.set, *it));
+        let members = members.and_then(|replicas| u64::try_from(replicas).ok()).unwrap_or(0);
+        let is_free =
+            |ordinal: &u64| !observed.objects.contains_key(&member_pod::key(self.set, *ordinal));
         (members..).find(is_free).unwrap_or(members)
     }
 
@@ -118,7 +119,7 @@ pub fn dry_run_requests(
     }
     pools_with_new_pods(stack, desired, observed)
         .iter()
-        .map(|it| it.dry_run_request(observed))
+        .map(|pool| pool.dry_run_request(observed))
         .collect()
 }
 
@@ -143,7 +144,7 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
 /// Whether the plan deletes or replaces pods of other pools, which may free quota.
 fn may_free_quota(input: &PlanInput<'_>, set: &ObjectKey) -> bool {
     let pools = pools_with_new_pods(input.stack, input.desired, input.observed);
-    let restarts = pools.iter().any(|it| it.replace && it.live.is_some() && it.set != set);
+    let restarts = pools.iter().any(|pool| pool.replace && pool.live.is_some() && pool.set != set);
     let mut sets = input
         .observed
         .of_kind(Kind::StatefulSet)
@@ -151,7 +152,7 @@ fn may_free_quota(input: &PlanInput<'_>, set: &ObjectKey) -> bool {
     restarts
         || sets.any(|(key, live)| {
             let wanted = input.desired.objects.get(key);
-            let members = wanted.and_then(|it| StatefulSetView(&it.manifest).replicas());
+            let members = wanted.and_then(|object| StatefulSetView(&object.manifest).replicas());
             members.unwrap_or(0) < live.as_set().replicas().unwrap_or(0)
         })
 }

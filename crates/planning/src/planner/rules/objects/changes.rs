@@ -56,8 +56,9 @@ pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
                 refuse_foreign(input, &mut found, key, live);
             }
             Some(live) if object.changed_fields(live).is_empty() => {}
-            Some(live) => changes
-                .extend(update(input, &mut found, key, object, live).map(|it| (key.clone(), it))),
+            Some(live) => changes.extend(
+                update(input, &mut found, key, object, live).map(|change| (key.clone(), change)),
+            ),
         }
     }
     (changes, found)

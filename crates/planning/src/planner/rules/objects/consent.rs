@@ -31,7 +31,8 @@ pub fn warn_unused(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
     for consent in input.consents {
         let is_removal = draft.steps.contains(&drain_id(consent))
             || forced_removal::is_data_loss_consent(input, consent);
-        let is_offered = draft.findings.refusals.iter().any(|it| it.consents.contains(consent));
+        let is_offered =
+            draft.findings.refusals.iter().any(|refusal| refusal.consents.contains(consent));
         if is_removal
             || is_offered
             || recycled.contains(consent)

@@ -63,10 +63,10 @@ fn field_drift(
 ) -> Option<Drift> {
     let manifest = &input.desired.objects.get(key)?.manifest;
     let item: Option<&InventoryItem> =
-        input.observed.inventory.as_ref().and_then(|it| it.items.get(key));
+        input.observed.inventory.as_ref().and_then(|inventory| inventory.items.get(key));
     // A restore from a backup also replaces objects, and the stack may have changed since.
     let as_applied = kind == Some(DriftKind::Replaced)
-        && item.is_none_or(|it| it.applied.is_empty())
+        && item.is_none_or(|item| item.applied.is_empty())
         || item.is_some_and(|item| item.is_last_applied(manifest));
     let live = input.observed.objects.get(key)?;
     let drifted = |field: &&FieldChange| {

@@ -36,12 +36,13 @@ pub fn check_release(input: &PlanInput<'_>) -> Findings {
         .stack
         .unattended
         .as_ref()
-        .and_then(|it| it.image.split('@').next()?.rsplit('/').next());
-    let tag = image.and_then(|it| it.split_once(':')).map(|(_, tag)| tag.trim_start_matches('v'));
+        .and_then(|unattended| unattended.image.split('@').next()?.rsplit('/').next());
+    let tag =
+        image.and_then(|image| image.split_once(':')).map(|(_, tag)| tag.trim_start_matches('v'));
     let is_other =
         |tag: &&str| tag.contains('.') && version_numbers(tag) != version_numbers(release);
     if let Some(tag) =
-        tag.filter(|it| it.starts_with(|first: char| first.is_ascii_digit())).filter(is_other)
+        tag.filter(|tag| tag.starts_with(|first: char| first.is_ascii_digit())).filter(is_other)
     {
         found.note(format!(
             "Warning: `unattended.image` has the tag {tag}, but this is tsinfra {release}. An image of a different release \

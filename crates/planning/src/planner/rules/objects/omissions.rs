@@ -37,7 +37,7 @@ pub fn report(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
 /// Lists a pool's omitted keys whose default is lower than the live value, as (key, live value, default value).
 fn lowered_by_default(pool: &PoolModel<'_>) -> Vec<(&'static str, String, String)> {
     let (declared, Some(live)) = (pool.declared, pool.live) else { return Vec::new() };
-    let members = live.as_set().replicas().filter(|it| *it > i64::from(declared.nodes));
+    let members = live.as_set().replicas().filter(|replicas| *replicas > i64::from(declared.nodes));
     let nodes = members.map(|from| ("nodes", from.to_string(), declared.nodes.to_string()));
     let resources = [("cpu", declared.cpu), ("memory", declared.memory)].map(|(key, to)| {
         let limit = live.as_set().template().main_container()?.resource("limits", key)?;

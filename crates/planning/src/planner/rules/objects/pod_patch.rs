@@ -10,7 +10,7 @@ use crate::planner::model::pool::PoolModel;
 pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
     let desired = input.desired.objects.get(&pool.stateful_set);
-    if let Some(path) = desired.and_then(|it| it.patch_conflicts.first()) {
+    if let Some(path) = desired.and_then(|set| set.patch_conflicts.first()) {
         found.block(
             &pool.address,
             Rule::Conflict,

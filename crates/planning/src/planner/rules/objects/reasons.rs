@@ -90,8 +90,9 @@ pub fn update_reason(
         (false, true) => &[".topologySpreadConstraints"],
         (false, false) => &[],
     };
-    let is_covered = |field: &FieldChange| covered.iter().any(|it| field.path.contains(it));
-    for field in fields.iter().filter(|it| it.drifted_by.is_some() || !is_covered(it)) {
+    let is_covered =
+        |field: &FieldChange| covered.iter().any(|fragment| field.path.contains(fragment));
+    for field in fields.iter().filter(|field| field.drifted_by.is_some() || !is_covered(field)) {
         let reason = match &field.drifted_by {
             Some(manager) => Some(format!("`{manager}` changed a field that the stack manages")),
             None => field_reason(stack, key, live, field),
@@ -155,7 +156,10 @@ fn rename_reason(field: &FieldChange) -> Option<String> {
     let mentions = |name: &str| field.path.contains(&format!(".annotations[\"{name}\"]"));
     let what = match () {
         () if mentions(ANNOTATION_CURRENT_ADDRESS) => "it",
-        () if VolumeContent::ALL.into_iter().any(|it| mentions(tier_address_annotation(it))) => {
+        () if VolumeContent::ALL
+            .into_iter()
+            .any(|content| mentions(tier_address_annotation(content))) =>
+        {
             "its tier"
         }
         () => return None,
@@ -169,7 +173,7 @@ fn rename_reason(field: &FieldChange) -> Option<String> {
 fn pool_reason(pool: &str, field: &FieldChange) -> Option<String> {
     let path = field.path.as_str();
     let has_zones =
-        |value: &Option<Value>| value.iter().any(|it| it.to_string().contains(LABEL_ZONE));
+        |value: &Option<Value>| value.iter().any(|value| value.to_string().contains(LABEL_ZONE));
     if path.contains(".topologySpreadConstraints")
         && (path.contains(LABEL_ZONE) || has_zones(&field.before) != has_zones(&field.after))
     {

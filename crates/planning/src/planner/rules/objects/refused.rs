@@ -48,7 +48,7 @@ fn port_conflict_help(input: &PlanInput<'_>, key: &ObjectKey) -> String {
     let wanted = input.desired.objects.get(key).and_then(|wanted| port(&wanted.manifest));
     let mut services = input.observed.of_kind(Kind::Service);
     let holder = services.find(|(other, live)| {
-        *other != key && live.as_service().ports().any(|it| it.node_port() == wanted)
+        *other != key && live.as_service().ports().any(|held| held.node_port() == wanted)
     });
     let cluster = holder.and_then(|(_, live)| live.label(LABEL_CLUSTER));
     match cluster.map(|cluster| input.stack.cluster_address(cluster)) {
@@ -71,7 +71,7 @@ fn foreign_field<'a>(
 ) -> Option<(&'a str, &'a str)> {
     let others = live.managers.iter().filter(|(manager, _)| *manager != FIELD_MANAGER);
     let mut fields =
-        others.flat_map(|(manager, fields)| fields.iter().map(move |it| (manager, it)));
+        others.flat_map(|(manager, fields)| fields.iter().map(move |field| (manager, field)));
     // Kubernetes capitalizes some field names (`spec.LoadBalancerSourceRanges`).
     let why = why.to_ascii_lowercase();
     let is_named = |field: &str| {
@@ -89,7 +89,8 @@ fn remove_field_help(key: &ObjectKey, manager: &str, field: &str) -> String {
         );
     }
     let pointer = field.replace('.', "/");
-    let namespace_flag = key.namespace.as_ref().map(|it| format!(" -n {it}")).unwrap_or_default();
+    let namespace_flag =
+        key.namespace.as_ref().map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
     let kind = key.kind.as_str().to_ascii_lowercase();
     format!(
         "{field} was set by `{manager}`, not by the stack. Remove the field with `kubectl{namespace_flag} patch {kind} {} \

@@ -27,12 +27,12 @@ pub fn check(input: &PlanInput<'_>, cluster: &Cluster, has_begun: bool) -> Findi
     let PlanInput { stack, observed, .. } = *input;
     let is_own = |pool: &&Pool| {
         let key = stack.stateful_set(&cluster.name, &pool.name);
-        observed.objects.get(&key).is_some_and(|it| {
-            !foreign::is_foreign_set(&stack.name, it)
-                && it.has_stack_labels(&stack.name, &stack.namespace, &key)
+        observed.objects.get(&key).is_some_and(|set| {
+            !foreign::is_foreign_set(&stack.name, set)
+                && set.has_stack_labels(&stack.name, &stack.namespace, &key)
         })
     };
-    for pool in cluster.pools.values().filter(|it| !is_own(it)) {
+    for pool in cluster.pools.values().filter(|pool| !is_own(pool)) {
         found.merge(check_database(input, cluster));
         found.merge(layout::check(input, cluster, pool, has_begun));
     }
@@ -112,7 +112,7 @@ fn check_database(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
             return found;
         }
     };
-    if let Some(id) = cluster.inherited.cluster_id.as_ref().filter(|it| **it != topology.cluster_id)
+    if let Some(id) = cluster.inherited.cluster_id.as_ref().filter(|id| **id != topology.cluster_id)
     {
         let reason = format!(
             "the database reports cluster ID {}, but the stack was imported from cluster {id}",
@@ -127,7 +127,7 @@ fn check_database(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
         );
     }
     if let Some(version) =
-        foreign::release(cluster.engine, topology).filter(|it| *it != cluster.version)
+        foreign::release(cluster.engine, topology).filter(|version| *version != cluster.version)
     {
         found.block(
             &address,
@@ -141,9 +141,11 @@ fn check_database(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
         .clusters
         .get(&cluster.name)
         .into_iter()
-        .flat_map(|it| &it.pools)
-        .flat_map(|it| &it.addresses);
-    if let Some(missing) = addresses.into_iter().find(|it| !topology.members.contains_key(*it)) {
+        .flat_map(|cluster| &cluster.pools)
+        .flat_map(|pool| &pool.addresses);
+    if let Some(missing) =
+        addresses.into_iter().find(|address| !topology.members.contains_key(*address))
+    {
         found.block(
             &address,
             Rule::Import,
@@ -159,7 +161,8 @@ pub fn check_recorded(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
     let (mut found, declared) = (Findings::default(), cluster.declared);
     for pool in declared.pools.values() {
         let recorded = input.stack.pool_names(declared, pool);
-        if declared.inherited_names(pool).as_ref() != Some(&*recorded).filter(|it| it.is_inherited)
+        if declared.inherited_names(pool).as_ref()
+            != Some(&*recorded).filter(|names| names.is_inherited)
         {
             let reason = "the `inherited` names differ from those of the existing cluster. Members would start without their data, or under a different address";
             found.block(

@@ -31,15 +31,19 @@ pub fn warn_second_cluster(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
             summarize_names(&names),
             cluster.address
         );
-        let pools =
-            input.desired.clusters.get(&cluster.declared.name).into_iter().flat_map(|it| &it.pools);
-        found.note_for(pools.map(|it| &it.stateful_set), warning);
+        let pools = input
+            .desired
+            .clusters
+            .get(&cluster.declared.name)
+            .into_iter()
+            .flat_map(|cluster| &cluster.pools);
+        found.note_for(pools.map(|pool| &pool.stateful_set), warning);
     }
     found
 }
 
 /// True if a StatefulSet has volumes, and an image whose repository path contains one of `words`.
 fn runs_database(set: &LiveObject, words: &[&str]) -> bool {
-    let mut images = set.as_set().template().containers().filter_map(|it| it.image());
+    let mut images = set.as_set().template().containers().filter_map(|container| container.image());
     !claim_templates(&set.value).is_empty() && images.any(|image| has_image_word(image, words))
 }

@@ -70,8 +70,8 @@ fn report_oversized(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolMode
         let ceiling = pool
             .declared
             .storage()
-            .find(|(it, _)| Some(*it) == content)
-            .and_then(|(_, it)| it.max_size);
+            .find(|(declared, _)| Some(*declared) == content)
+            .and_then(|(_, storage)| storage.max_size);
         ceiling.map_or(bytes(claim.to), Quantity::bytes)
     };
     for claim in

@@ -79,8 +79,10 @@ pub fn warn_partial_retention(input: &PlanInput<'_>, changes: &Changes) -> Findi
             Some(ChangeOperation::Delete) => 1,
             _ => continue,
         };
-        let declared = live.label(LABEL_CLUSTER).and_then(|it| input.stack.clusters.get(it));
-        let pool = declared.zip(live.label(LABEL_POOL)).and_then(|(it, pool)| it.pools.get(pool));
+        let declared = live.label(LABEL_CLUSTER).and_then(|name| input.stack.clusters.get(name));
+        let pool = declared
+            .zip(live.label(LABEL_POOL))
+            .and_then(|(cluster, pool)| cluster.pools.get(pool));
         if pool.is_some_and(|pool| pool.role == Role::Compute) {
             continue;
         }

@@ -177,7 +177,8 @@ pub fn warn_dropped_clusters(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let is_empty =
         |pool: &PoolModel<'_>| pool.live.is_none() && claims::mounted(input, pool).next().is_none();
-    let Some(new) = input.model.clusters.iter().find(|it| it.pools.iter().all(is_empty)) else {
+    let Some(new) = input.model.clusters.iter().find(|cluster| cluster.pools.iter().all(is_empty))
+    else {
         return found;
     };
     let running: BTreeSet<&str> = ownership::owned(input)
@@ -186,7 +187,8 @@ pub fn warn_dropped_clusters(input: &PlanInput<'_>) -> Findings {
         .collect();
     let retained: BTreeSet<&str> = ownership::remaining_clusters(input).collect();
     let new = &new.address;
-    for old in retained.difference(&running).filter(|it| !input.desired.clusters.contains_key(**it))
+    for old in
+        retained.difference(&running).filter(|name| !input.desired.clusters.contains_key(**name))
     {
         let old = input.stack.cluster_address(old);
         found.note(format!(

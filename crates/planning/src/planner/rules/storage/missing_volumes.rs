@@ -24,7 +24,8 @@ const REVERT_STORAGE_HELP: &str = "revert the pool's `storage`. To change a pool
 /// Refuses to start members that lack one of their PVCs, and reports members that already run with a re-created PVC.
 pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
-    let all = (0..pool.replicas()).filter_map(|it| IncompleteMember::detect(input, pool, it));
+    let all =
+        (0..pool.replicas()).filter_map(|ordinal| IncompleteMember::detect(input, pool, ordinal));
     // An interrupted replacement can resume only after its StatefulSet has been re-created.
     let awaits_set = |member: &IncompleteMember| {
         let is_removed =
@@ -62,8 +63,11 @@ fn check_pool(
         }
     }
     refuse_new_volumes(input, found, pool, &lacking);
-    let undeclared: Vec<&str> =
-        incomplete.iter().flat_map(|member| &member.unmounted).map(|it| it.name.as_str()).collect();
+    let undeclared: Vec<&str> = incomplete
+        .iter()
+        .flat_map(|member| &member.unmounted)
+        .map(|claim| claim.name.as_str())
+        .collect();
     if !undeclared.is_empty() {
         let reason = format!(
             "the members have retained data on {}, but the pool's `storage` no longer declares that volume. The \
@@ -103,12 +107,13 @@ fn refuse_new_volumes(
     let new_volumes = free_volumes::planned_volumes(input, pool);
     let could_bind = |member: &IncompleteMember, tier: &str| {
         let accepts = member.volume_filter(input);
-        let of_tier = new_volumes.iter().filter(|(_, it)| labels::tier_of(it) == Some(tier));
+        let of_tier =
+            new_volumes.iter().filter(|(_, manifest)| labels::tier_of(manifest) == Some(tier));
         of_tier.into_iter().any(|(_, manifest)| accepts(manifest))
     };
     let mut by_tier: BTreeMap<&str, Vec<ObjectKey>> = BTreeMap::new();
     let missing =
-        waiting.iter().flat_map(|member| member.missing.iter().map(move |it| (*member, it)));
+        waiting.iter().flat_map(|member| member.missing.iter().map(move |claim| (*member, claim)));
     for (member, claim) in missing {
         let template = pool.names.template_of_claim(pool.manifest, claim);
         let tier = template.and_then(|template| ObjectView(template).label(LABEL_TIER));
@@ -136,7 +141,7 @@ fn check_orphan_volumes(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
     let other = orphaned.iter().find(|(_, pod)| missing_volumes::mounted(pod, pool) != declared);
     if let Some((pod, live)) = other {
         let describe = |contents: &BTreeSet<VolumeContent>| {
-            contents.iter().map(|it| it.title()).collect::<Vec<_>>().join(" and ")
+            contents.iter().map(|content| content.title()).collect::<Vec<_>>().join(" and ")
         };
         found.block(
             &pool.address,

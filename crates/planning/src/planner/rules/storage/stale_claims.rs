@@ -32,8 +32,8 @@ fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
     for (key, claim) in claims::mounted(input, pool) {
         if claim.label(LABEL_STACK) != Some(&input.stack.name) {
             // The previous owner's leftover PVCs matter only to a scale-out.
-            let is_unused =
-                pool.live.is_some() && names::ordinal(key).is_some_and(|it| it >= pool.replicas());
+            let is_unused = pool.live.is_some()
+                && names::ordinal(key).is_some_and(|ordinal| ordinal >= pool.replicas());
             if is_unused && input.stack.names.is_inherited(&pool.stateful_set.name) {
                 continue;
             }

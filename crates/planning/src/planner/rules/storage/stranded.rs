@@ -55,9 +55,12 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
     for model in input.model.clusters.iter().filter(|_| !input.consents.is_empty()) {
         let prefixes =
             [consent(model, REBIND), volume_consent(model, ""), consent(model, START_EMPTY)];
-        let own =
-            input.consents.iter().filter(|it| prefixes.iter().any(|prefix| it.starts_with(prefix)));
-        if clusters.iter().any(|it| it.model.name == model.name) || has_claims(input, model.sets())
+        let own = input
+            .consents
+            .iter()
+            .filter(|given| prefixes.iter().any(|prefix| given.starts_with(prefix)));
+        if clusters.iter().any(|cluster| cluster.model.name == model.name)
+            || has_claims(input, model.sets())
         {
             found.used_consents.extend(own.cloned());
         }
@@ -76,11 +79,11 @@ fn warn_unknown(input: &PlanInput<'_>, mut volumes: Vec<StrandedVolume<'_>>) -> 
     let mut found = Findings::default();
     let tiers = input.stack.storage.values();
     let classes: Vec<String> = tiers.map(|tier| input.stack.storage_class(tier)).collect();
-    volumes.retain(|it| {
-        let class = it.live.as_volume().class_name().unwrap_or_default();
-        !it.is_reserved() && classes.iter().any(|own| own == class)
+    volumes.retain(|volume| {
+        let class = volume.live.as_volume().class_name().unwrap_or_default();
+        !volume.is_reserved() && classes.iter().any(|own| own == class)
     });
-    let is_new = input.model.clusters.iter().any(|it| !has_claims(input, it.sets()));
+    let is_new = input.model.clusters.iter().any(|cluster| !has_claims(input, cluster.sets()));
     if is_new && !volumes.is_empty() {
         found.note(format!(
             "Warning: this plan creates an empty cluster, but released volumes still hold the data of PVCs that were \
@@ -233,5 +236,5 @@ fn describe(volume: &StrandedVolume<'_>) -> String {
 }
 
 fn claim_names<'a, 'v: 'a>(volumes: impl Iterator<Item = &'a StrandedVolume<'v>>) -> String {
-    summarize_names(&volumes.map(|it| it.claim.name.as_str()).collect::<Vec<_>>())
+    summarize_names(&volumes.map(|volume| volume.claim.name.as_str()).collect::<Vec<_>>())
 }

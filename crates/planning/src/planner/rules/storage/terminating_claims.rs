@@ -48,7 +48,7 @@ pub fn warn_terminating(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
             ));
         }
         if let Some((volume, _)) =
-            claims::volume_of(input, claim).filter(|(_, it)| it.is_terminating())
+            claims::volume_of(input, claim).filter(|(_, volume)| volume.is_terminating())
         {
             let pod = input.stack.names.member_of_claim(key).unwrap_or_default();
             found.note(format!(

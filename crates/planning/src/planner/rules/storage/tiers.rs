@@ -37,8 +37,11 @@ fn check_free_volumes(input: &PlanInput<'_>, found: &mut Findings, tier: &Tier) 
         let refusal = shortage_refusal(&supply, input, tier);
         found.refuse(input.stack.tier_address(&tier.name), Rule::Volumes, refusal);
     } else if !supply.needed.is_empty() && !supply.is_new {
-        let sets: Vec<ObjectKey> =
-            supply.needed.iter().filter_map(|it| input.stack.names.set_of_claim(it)).collect();
+        let sets: Vec<ObjectKey> = supply
+            .needed
+            .iter()
+            .filter_map(|claim| input.stack.names.set_of_claim(claim))
+            .collect();
         found.note_for(&sets, describe_bindings(&supply, input, tier, &free));
     }
 }
@@ -111,11 +114,9 @@ pub fn check_classes(input: &PlanInput<'_>) -> Findings {
                     .set_of_claim(claim)
                     .is_some_and(|set| input.stack.names.is_inherited(&set.name))
             };
-            if input
-                .observed
-                .of_kind(Kind::PersistentVolumeClaim)
-                .any(|(key, it)| is_inherited(key) && it.as_claim().class_name() == Some(class))
-            {
+            if input.observed.of_kind(Kind::PersistentVolumeClaim).any(|(key, claim)| {
+                is_inherited(key) && claim.as_claim().class_name() == Some(class)
+            }) {
                 continue;
             }
             let help = "create the StorageClass, use a different one, or set `provisioner` instead of `class`";

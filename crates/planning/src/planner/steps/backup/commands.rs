@@ -30,7 +30,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
         let Some(cluster) = input.model.cluster(&backup.cluster) else { continue };
         let shared = [backup.cluster.clone(), backup.repository.title()];
         let after: BTreeSet<StepId> =
-            shared.iter().filter_map(|it| last.get(it).cloned()).collect();
+            shared.iter().filter_map(|resource| last.get(resource).cloned()).collect();
         let end = if let BackupRequest::Create(_) = request {
             let Some(members) = plan.findings.merge_checked(backups::check_backup(backup, cluster))
             else {
@@ -58,6 +58,6 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
             }
             chain.close(plan, Some(&backup.name))
         };
-        last.extend(shared.map(|it| (it, end.clone())));
+        last.extend(shared.map(|resource| (resource, end.clone())));
     }
 }

@@ -66,7 +66,8 @@ pub fn steps(
             summarize_names(&names)
         ));
     }
-    let omissions = cluster.engine.info().backups.map(|it| it.omissions()).unwrap_or_default();
+    let omissions =
+        cluster.engine.info().backups.map(|backups| backups.omissions()).unwrap_or_default();
     plan.findings.note(format!("Backups of {address} do not contain: {}.", omissions.join("; ")));
     chain.close(plan, Some(&backup.name))
 }

@@ -99,7 +99,7 @@ fn steps(
         "a restore was requested",
         risk,
     );
-    let bounds = part.into_iter().flat_map(|it| [("from", it.from), ("before", it.to)]);
+    let bounds = part.into_iter().flat_map(|part| [("from", part.from), ("before", part.to)]);
     let bounds: Vec<String> =
         bounds.filter_map(|(word, time)| Some(format!("{word} {}", format_time(time?)))).collect();
     let trim = if bounds.is_empty() {

@@ -57,7 +57,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Vec<SafetyBackup> {
 fn by_cluster<'a>(input: &PlanInput<'a>, plan: &PlanDraft) -> BTreeMap<&'a str, ClusterSteps> {
     let of_object = |key: &ObjectKey| -> Option<&'a str> {
         let live = input.observed.objects.get(key);
-        let claim = live.and_then(|it| it.claim_ref());
+        let claim = live.and_then(|live| live.claim_ref());
         let set = input.stack.names.set_of(claim.as_ref().unwrap_or(key));
         let declared = set.and_then(|set| input.desired.pool_of(&set)).map(|(name, ..)| name);
         declared.or(live?.label(LABEL_CLUSTER))
@@ -76,7 +76,7 @@ fn by_cluster<'a>(input: &PlanInput<'a>, plan: &PlanDraft) -> BTreeMap<&'a str, 
             }
         }
         let Some((object, cluster)) =
-            step.action.object().and_then(|it| Some((it, of_object(it)?)))
+            step.action.object().and_then(|key| Some((key, of_object(key)?)))
         else {
             continue;
         };

@@ -32,7 +32,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> Option<BTreeSet<Obj
         plan.add_step(delete_id(key), Step { risk: Risk::Deletes, ..step });
     }
     let unbound = local(Kind::PersistentVolume).filter(|(_, live)| {
-        live.claim_ref().is_none_or(|it| !input.observed.objects.contains_key(&it))
+        live.claim_ref().is_none_or(|claim| !input.observed.objects.contains_key(&claim))
     });
     let jobs = unbound.filter_map(|(key, live)| delete_volume(input, plan, key, live)).collect();
     (plan.steps.all().next().is_some()).then_some(jobs)

@@ -40,7 +40,7 @@ pub fn steps(
 ) {
     let Some(pool) = cluster.seed_pool() else { return };
     let seeds: Vec<String> = (0..pool.replicas())
-        .map(|it| members::address(input.stack, &pool.stateful_set.name, it))
+        .map(|ordinal| members::address(input.stack, &pool.stateful_set.name, ordinal))
         .collect();
     let Some(topology) = database::expected_topology(input, &plan.changes, cluster, &seeds) else {
         return plan.findings.merge(database::report_unreachable(input, cluster.declared));
@@ -54,7 +54,8 @@ pub fn steps(
     let (changes, deferred) =
         database::defer_unsafe_changes(input, &plan.changes, cluster, &topology, changes);
     plan.findings.merge(deferred);
-    let (splits, changes): (Vec<_>, Vec<_>) = changes.into_iter().partition(|it| it.name == SPLIT);
+    let (splits, changes): (Vec<_>, Vec<_>) =
+        changes.into_iter().partition(|change| change.name == SPLIT);
     for change in splits {
         // Changing the size does not disturb running replica moves.
         let expects = vec![Expect::OnlyMoves {

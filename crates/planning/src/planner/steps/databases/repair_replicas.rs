@@ -20,7 +20,8 @@ use crate::planner::timeouts::IDLE_TIMEOUT_SECONDS;
 /// Adds the repair of the `named` pods and of every member with a recorded unclean stop.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, named: &BTreeSet<String>) {
     for cluster in &input.model.clusters {
-        let pods = cluster.pools.iter().flat_map(|pool| &pool.addresses).map(|it| host(it));
+        let pods =
+            cluster.pools.iter().flat_map(|pool| &pool.addresses).map(|address| host(address));
         let mut damaged = BTreeSet::from_iter(unrepaired(input.observed, &cluster.database));
         damaged.extend(pods.filter(|pod| named.contains(*pod)).map(str::to_owned));
         if damaged.is_empty() {

@@ -32,21 +32,23 @@ pub fn steps(
     let changes = plan.changes.contains_key(&pool.stateful_set)
         && pool.live.is_some_and(|live| {
             let fields =
-                input.desired.objects.get(&pool.stateful_set).map(|it| it.changed_fields(live));
-            fields.into_iter().flatten().any(|it| it.starts_with(".spec.template"))
+                input.desired.objects.get(&pool.stateful_set).map(|set| set.changed_fields(live));
+            fields.into_iter().flatten().any(|path| path.starts_with(".spec.template"))
         });
     for (key, pod) in input.observed.pods_of(&pool.stateful_set) {
         let Some(settings) = online_settings::pending(input, pool, pod) else { continue };
-        let stays =
-            names::ordinal(key).is_some_and(|it| it < pool.replicas()) && !pod.is_terminating();
+        let stays = names::ordinal(key).is_some_and(|ordinal| ordinal < pool.replicas())
+            && !pod.is_terminating();
         if !stays
             || plan.steps.contains(&delete_id(key))
             || members::has_old_template(input, pool, pod, changes)
         {
             continue;
         }
-        let member = topology.and_then(|it| it.running(it.on_host(&key.name)?.0).ok());
-        let statement = member.and_then(|it| engine.online_statement(&settings.values, it.id));
+        let member =
+            topology.and_then(|topology| topology.running(topology.on_host(&key.name)?.0).ok());
+        let statement =
+            member.and_then(|member| engine.online_statement(&settings.values, member.id));
         let Some(statement) = statement.filter(|_| pod.is_ready()) else {
             down.push(key.name.as_str());
             continue;

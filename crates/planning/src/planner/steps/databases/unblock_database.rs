@@ -143,8 +143,9 @@ fn suspects<'a>(
     pool: &PoolModel<'_>,
 ) -> Vec<(&'a ObjectKey, &'a LiveObject)> {
     let voters = pool.cluster.voters;
-    let is_voter =
-        |(key, _): &(&ObjectKey, &LiveObject)| names::ordinal(key).is_some_and(|it| it < voters);
+    let is_voter = |(key, _): &(&ObjectKey, &LiveObject)| {
+        names::ordinal(key).is_some_and(|ordinal| ordinal < voters)
+    };
     let mut pods: Vec<_> = input.observed.pods_of(&pool.stateful_set).filter(is_voter).collect();
     // A restarted process would wait for the DNS name of a missing voter.
     if u32::try_from(pods.len()) != Ok(voters) {

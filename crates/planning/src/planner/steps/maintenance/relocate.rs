@@ -49,11 +49,11 @@ impl<'a> Relocation<'a> {
 
     /// True if the plan sends the statement that removes the member.
     pub fn removes_member(&self) -> bool {
-        self.departing.listed.as_ref().is_some_and(|it| it.removal.is_some())
+        self.departing.listed.as_ref().is_some_and(|listed| listed.removal.is_some())
     }
 
     pub fn holds_replicas(&self) -> bool {
-        self.departing.listed.as_ref().is_some_and(|it| it.regions > 0)
+        self.departing.listed.as_ref().is_some_and(|listed| listed.regions > 0)
     }
 
     /// The member's bound PVCs. An unbound PVC belongs to the new member.
@@ -92,8 +92,11 @@ impl<'a> Relocation<'a> {
         let because = "an empty member replaces the drained member";
         let id = StepName::Join(cluster.name, &pool.name, MemberFilter::New);
         let joined = plan.add_step(id, Step::waiting(title, because, after, until, timeout));
-        let claims =
-            member.storage.iter().map(|it| (it.key.clone(), member.address.clone())).collect();
+        let claims = member
+            .storage
+            .iter()
+            .map(|volume| (volume.key.clone(), member.address.clone()))
+            .collect();
         label_claims::step(input, plan, cluster, pool, claims, joined);
         let outcome = if cluster.engine.info().rebalances_automatically {
             "The database then rebalances data onto it"

@@ -54,7 +54,7 @@ pub fn mark(
         Some(replicas) => format!("label {} with {LABEL_STOPPED}={replicas}", pool.key),
         None => format!("remove label {LABEL_STOPPED} from {}", pool.key),
     };
-    let labels = [(LABEL_STOPPED.to_owned(), replicas.map(|it| it.to_string()))].into();
+    let labels = [(LABEL_STOPPED.to_owned(), replicas.map(|replicas| replicas.to_string()))].into();
     let action =
         Action::Relabel { object: pool.key.clone(), uid: pool.live.uid().to_owned(), labels };
     let because = "the label records that the pool is stopped, and how many members it has";

@@ -31,7 +31,7 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
     for is_control in [true, false] {
         let stage = pools.iter().filter(|pool| pool.is_control == is_control && is_marked);
         let started: Vec<StepId> =
-            stage.filter_map(|it| start_pool(input, plan, it, &after)).collect();
+            stage.filter_map(|pool| start_pool(input, plan, pool, &after)).collect();
         after.extend(started);
     }
     let marks = pools.iter().filter_map(|pool| resize::mark(plan, pool, None, &after));
@@ -43,8 +43,10 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
         );
         return plan.conclusions.push(text);
     }
-    let members = pools.iter().flat_map(|pool| pool.members.iter().map(move |it| (pool, it)));
-    let (lost, awaited): (Vec<_>, Vec<_>) = members.partition(|(_, it)| is_on_down_node(input, it));
+    let members =
+        pools.iter().flat_map(|pool| pool.members.iter().map(move |member| (pool, member)));
+    let (lost, awaited): (Vec<_>, Vec<_>) =
+        members.partition(|(_, member)| is_on_down_node(input, member));
     if is_marked || awaited.iter().any(|(pool, member)| !pool.serves(input, member)) {
         let addresses = awaited.iter().map(|(pool, member)| pool.address(input, member)).collect();
         let title = format!(
@@ -54,7 +56,7 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
         );
         let because = "a pod can be ready before its member serves";
         let until = waits::until_serving(input, cluster.name, addresses);
-        let timeout = pools.iter().map(|it| start_seconds(input, it)).max().unwrap_or(0);
+        let timeout = pools.iter().map(|pool| start_seconds(input, pool)).max().unwrap_or(0);
         let step = Step::waiting(title, because, after, until, timeout + JOIN_TIMEOUT_SECONDS);
         plan.add_step(StepName::Join(cluster.name, "*", MemberFilter::All), step);
     }
@@ -79,7 +81,8 @@ fn start_pool(
     after: &BTreeSet<StepId>,
 ) -> Option<StepId> {
     let serving = pool.members.iter().filter(|member| member.is_serving()).count();
-    let is_awaited = pool.is_control && !pool.members.iter().any(|it| is_on_down_node(input, it));
+    let is_awaited =
+        pool.is_control && !pool.members.iter().any(|member| is_on_down_node(input, member));
     let ready = Until::RolledOut { object: pool.key.clone(), replicas: pool.size() };
     let timeout_seconds = start_seconds(input, pool);
     if pool.replicas == 0 {
@@ -118,5 +121,5 @@ fn wait_for_old_pods(
 
 /// The time that a pool's members may take to become ready. They start in parallel.
 fn start_seconds(input: &PlanInput<'_>, pool: &LivePool<'_>) -> u64 {
-    input.model.pool(pool.key).map_or(STOP_TIMEOUT_SECONDS_MIN, |it| it.ready_within_seconds)
+    input.model.pool(pool.key).map_or(STOP_TIMEOUT_SECONDS_MIN, |model| model.ready_within_seconds)
 }

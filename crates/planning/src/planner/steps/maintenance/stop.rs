@@ -33,18 +33,18 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
         ));
         // Once a pool with data or voters has stopped, no replica can catch up any further.
         let is_compute = |pool: &LivePool<'_>| {
-            input.model.pool(pool.key).is_some_and(|it| it.role == Role::Compute)
+            input.model.pool(pool.key).is_some_and(|model| model.role == Role::Compute)
         };
         if pools.iter().all(|pool| pool.replicas > 0 || is_compute(pool)) {
             after.extend(wait_for_replicas(input, plan, cluster, &pools));
         }
     }
-    let marks = running().filter_map(|it| resize::mark(plan, it, Some(it.replicas), &after));
+    let marks = running().filter_map(|pool| resize::mark(plan, pool, Some(pool.replicas), &after));
     after.extend(marks.collect::<Vec<StepId>>());
     for is_control in [false, true] {
         let pools = pools.iter().filter(|pool| pool.is_control == is_control);
         let stopped: Vec<StepId> =
-            pools.flat_map(|it| stop_pool(input, plan, it, &after)).collect();
+            pools.flat_map(|pool| stop_pool(input, plan, pool, &after)).collect();
         after = if stopped.is_empty() { after } else { stopped.into_iter().collect() };
     }
     plan.conclusions.push(match input.observed.shutdown(&input.stack.name, cluster.name) {
@@ -82,7 +82,7 @@ fn stop_pool(
 ) -> BTreeSet<StepId> {
     let pods = pool.members.iter().filter(|member| member.pod.is_some());
     let (stuck, mut awaited): (Vec<&Member<'_>>, Vec<_>) =
-        pods.partition(|it| is_on_down_node(input, it));
+        pods.partition(|member| is_on_down_node(input, member));
     let (object, timeout_seconds) = (pool.key.clone(), stop_seconds(pool.live));
     let mut last = BTreeSet::new();
     if pool.replicas > 0 {

@@ -32,16 +32,18 @@ pub fn recover(
     cluster: &ClusterModel<'_>,
     residents: &[Resident<'_>],
 ) -> bool {
-    let resident =
-        |member: &MemberModel<'_>| residents.iter().find(|it| it.member.key == member.key);
+    let resident = |member: &MemberModel<'_>| {
+        residents.iter().find(|resident| resident.member.key == member.key)
+    };
     let is_down = |member: &&MemberModel<'_>| {
         !member.is_serving()
-            || cluster.topology.is_some_and(|it| it.running(member.address).is_err())
+            || cluster.topology.is_some_and(|topology| topology.running(member.address).is_err())
     };
     let members = cluster.pools.iter().flat_map(|pool| {
-        pool.members.iter().filter(move |it| i64::from(it.ordinal) < pool.live_replicas())
+        pool.members.iter().filter(move |member| i64::from(member.ordinal) < pool.live_replicas())
     });
-    let down = members.filter(is_down).filter(|it| !resident(it).is_some_and(Resident::is_moving));
+    let down =
+        members.filter(is_down).filter(|member| !resident(member).is_some_and(Resident::is_moving));
     let (mut awaited, mut failed, mut after) = (Vec::new(), Vec::new(), BTreeSet::new());
     for member in down {
         let (name, is_lost) = (&member.key.name, is_on_down_node(input, member));
@@ -88,16 +90,16 @@ fn wait_for(
     members: &[&MemberModel<'_>],
     after: BTreeSet<StepId>,
 ) {
-    let names: Vec<&str> = members.iter().map(|it| it.key.name.as_str()).collect();
+    let names: Vec<&str> = members.iter().map(|member| member.key.name.as_str()).collect();
     let title = format!("wait for the database to report {} as running", summarize_names(&names));
     let because =
         "every member must run before another one moves, and before the node is taken away";
     let until = waits::until_serving(
         input,
         cluster.name,
-        members.iter().map(|it| it.address.clone()).collect(),
+        members.iter().map(|member| member.address.clone()).collect(),
     );
-    let timeout = cluster.pools.iter().map(|it| it.ready_within_seconds).max().unwrap_or(0)
+    let timeout = cluster.pools.iter().map(|pool| pool.ready_within_seconds).max().unwrap_or(0)
         + JOIN_TIMEOUT_SECONDS;
     let id = StepName::Join(cluster.name, "*", MemberFilter::Down);
     plan.add_step(id, Step::waiting(title, because, after, until, timeout));
@@ -110,13 +112,15 @@ pub fn restart(
     cluster: &ClusterModel<'_>,
     residents: &[Resident<'_>],
 ) -> BTreeSet<StepId> {
-    let mut movable: Vec<&Resident<'_>> = residents.iter().filter(|it| !it.is_pinned).collect();
+    let mut movable: Vec<&Resident<'_>> =
+        residents.iter().filter(|resident| !resident.is_pinned).collect();
     let Some(topology) = cluster.topology.filter(|_| !movable.is_empty()) else {
         return BTreeSet::new();
     };
-    let is_leader =
-        |it: &Resident<'_>| topology.voters.get(it.member.address).is_some_and(|it| it.is_leader);
-    movable.sort_by_key(|it| is_leader(it));
+    let is_leader = |resident: &Resident<'_>| {
+        topology.voters.get(resident.member.address).is_some_and(|voter| voter.is_leader)
+    };
+    movable.sort_by_key(|resident| is_leader(resident));
     let mut before = waits::wait_idle(plan, cluster, "vacate", 0, BTreeSet::new());
     for resident in movable {
         let Resident { pool, member, .. } = *resident;

@@ -69,7 +69,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
             continue;
         }
         // The adoption itself sets the labels.
-        fields.retain(|it| !it.path.starts_with(".metadata.labels"));
+        fields.retain(|field| !field.path.starts_with(".metadata.labels"));
         let change = Change {
             operation: ChangeOperation::Adopt,
             reason: "it is declared in the stack but not managed by any stack".to_owned(),

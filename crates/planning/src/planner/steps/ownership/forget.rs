@@ -143,7 +143,7 @@ fn warn_ejected(input: &PlanInput<'_>, plan: &mut PlanDraft, released: &BTreeSet
                  renewal. Expired certificates cause downtime."
             ));
         }
-        if let Some(why) = cluster.topology.and_then(|it| it.busy_reason()) {
+        if let Some(why) = cluster.topology.and_then(|topology| topology.busy_reason()) {
             plan.findings.note(format!("Warning: {address} has an unfinished operation, which tsinfra will not complete: {why}."));
         }
     }

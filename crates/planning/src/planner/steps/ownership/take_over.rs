@@ -50,7 +50,7 @@ pub fn dry_run_requests(
     (!clusters.is_empty()).then(|| {
         clusters
             .into_iter()
-            .flat_map(|it| foreign::inherited_sets(stack, it))
+            .flat_map(|cluster| foreign::inherited_sets(stack, cluster))
             .filter_map(request)
             .collect()
     })
@@ -59,7 +59,11 @@ pub fn dry_run_requests(
 /// Plans or refuses the takeover. Returns false if no cluster awaits one.
 pub fn steps(input: &PlanInput<'_>, draft: &mut PlanDraft, selection: &Selection) -> bool {
     let has_begun = |cluster: &Cluster| {
-        input.observed.inventory.as_ref().is_some_and(|it| it.clusters.contains_key(&cluster.name))
+        input
+            .observed
+            .inventory
+            .as_ref()
+            .is_some_and(|inventory| inventory.clusters.contains_key(&cluster.name))
     };
     let clusters = foreign::awaiting_takeover(input.stack, input.observed).filter(|cluster| {
         match input.purpose() {
@@ -104,7 +108,7 @@ impl Takeover<'_, '_> {
             pools.map(|pool| (pool, stack.stateful_set(&cluster.name, &pool.name))).collect();
         let entry = self.inventory.clusters.entry(cluster.name.clone()).or_default();
         let has_begun = std::mem::replace(&mut entry.is_taking_over, true);
-        entry.protect = desired.clusters.get(&cluster.name).is_some_and(|it| it.protect);
+        entry.protect = desired.clusters.get(&cluster.name).is_some_and(|wanted| wanted.protect);
         fixed_settings::store_in_inventory(self.input, &cluster.name, entry);
         self.plan.findings.merge(shape::check_identity(self.input));
         // Nothing else may delay the StatefulSet of pods that an interrupted takeover left without one.
@@ -136,7 +140,7 @@ impl Takeover<'_, '_> {
         let running = orphans::replicas_needed(&observed.pods_of(key).collect::<Vec<_>>());
         let declared = manifest["spec"]["replicas"].as_i64().unwrap_or(0).max(running.into());
         manifest["spec"]["replicas"] = json!(
-            observed.objects.get(key).and_then(|it| it.as_set().replicas()).unwrap_or(declared)
+            observed.objects.get(key).and_then(|set| set.as_set().replicas()).unwrap_or(declared)
         );
         if let Some(live) = observed.objects.get(key) {
             is_foreign_set(&stack.name, live).then_some(())?;
@@ -146,7 +150,7 @@ impl Takeover<'_, '_> {
                 generation: live.metadata().generation().unwrap_or(0),
             };
             let expects = foreign::inherited_sets(stack, self.cluster)
-                .filter(|it| it != key)
+                .filter(|set| set != key)
                 .map(|object| Expect::Present { object })
                 .collect();
             let title = format!("delete {key}, leaving its {pods} running");
@@ -189,8 +193,13 @@ impl Takeover<'_, '_> {
     }
 
     fn record(&mut self, key: &ObjectKey, operation: ChangeOperation, reason: &str) {
-        let summary =
-            self.input.desired.objects.get(key).map_or("inherited", |it| &it.summary).to_owned();
+        let summary = self
+            .input
+            .desired
+            .objects
+            .get(key)
+            .map_or("inherited", |object| &object.summary)
+            .to_owned();
         self.plan.changes.insert(
             key.clone(),
             Change { operation, reason: reason.to_owned(), summary, fields: Vec::new() },

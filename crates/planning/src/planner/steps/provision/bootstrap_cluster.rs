@@ -25,7 +25,7 @@ pub fn steps(
     let statement = bootstrap::pending_statement(input, cluster)?;
     let (set, replicas) = (&pool.stateful_set, pool.replicas());
     let started = Until::Started { object: set.clone(), replicas };
-    let last = match [create_id(set), update_id(set)].into_iter().find(|it| plan.steps.contains(it))
+    let last = match [create_id(set), update_id(set)].into_iter().find(|id| plan.steps.contains(id))
     {
         Some(id) => id,
         None if input.observed.objects.contains_key(set) => {

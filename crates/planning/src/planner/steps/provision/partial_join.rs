@@ -41,8 +41,9 @@ pub fn is_partial_start(input: &PlanInput<'_>, pool: &PoolModel<'_>, change: &Ch
 }
 
 pub fn note_skipped_members(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &PoolModel<'_>) {
-    let is_on_down_node = |it: &&String| {
-        names::ordinal_of(it).is_some_and(|it| nodes::is_lost_with_node(input, pool, it))
+    let is_on_down_node = |address: &&String| {
+        names::ordinal_of(address)
+            .is_some_and(|ordinal| nodes::is_lost_with_node(input, pool, ordinal))
     };
     let names: Vec<&str> =
         pool.addresses.iter().filter(is_on_down_node).map(|address| host(address)).collect();
@@ -84,7 +85,7 @@ pub fn skip_lost_members(
         .iter()
         .filter(|member| !member.is_serving() || member.has_topology && !member.is_running());
     let (lost, starting): (Vec<&MemberModel<'_>>, Vec<&MemberModel<'_>>) =
-        down.partition(|it| nodes::is_lost_with_node(input, pool, it.ordinal));
+        down.partition(|member| nodes::is_lost_with_node(input, pool, member.ordinal));
     if lost.is_empty() {
         return false;
     }

@@ -24,7 +24,7 @@ pub fn plan_moves(
     departing: &BTreeSet<u32>,
 ) -> Option<PlannedMoves> {
     let pools: Vec<&PoolModel<'_>> =
-        cluster.pools.iter().filter(|it| !it.role.stores_data()).collect();
+        cluster.pools.iter().filter(|pool| !pool.role.stores_data()).collect();
     let layout = regions.layout();
     let mut holding = BTreeSet::new();
     for index in layout.all_holders() {

@@ -20,7 +20,7 @@ pub fn steps(
     let limit = cluster.declared.migration_speed.filter(|_| !moves.is_empty());
     let entry = cluster.state;
     if cluster.topology.is_none()
-        || limit.is_none() && !entry.is_some_and(|it| it.is_migration_limited)
+        || limit.is_none() && !entry.is_some_and(|state| state.is_migration_limited)
     {
         return None;
     }
@@ -30,7 +30,7 @@ pub fn steps(
         Some(_) => StepId::from(StepName::LimitMigration(cluster.name)),
         None => reset.clone(),
     };
-    let is_first = |id: &&StepId| !plan.steps.dependencies(id).any(|it| moves.contains(it));
+    let is_first = |id: &&StepId| !plan.steps.dependencies(id).any(|before| moves.contains(before));
     let before = moves.iter().filter(is_first).flat_map(|id| plan.steps.dependencies(id));
     let before = before.cloned().map(StepId::if_planned).collect();
     // The limit has the purpose of the moves.

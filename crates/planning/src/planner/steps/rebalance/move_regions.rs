@@ -167,7 +167,7 @@ pub fn move_blocker(
     }
     let replica_map = regions.replica_map;
     let mut members = replica_map.members.iter().zip(layout.members());
-    if let Some((address, _)) = members.find(|(_, it)| it.move_role == MoveRole::Frozen) {
+    if let Some((address, _)) = members.find(|(_, member)| member.move_role == MoveRole::Frozen) {
         let status = topology.members.get(address).map_or("down", |member| &member.status);
         return Some(format!(
             "{} is {status}. Plan again after the member has recovered",
@@ -220,7 +220,7 @@ pub fn steps(
 ) -> BTreeSet<StepId> {
     let (layout, all) = (&filling.layout, &filling.outcome.moves);
     let mut queues = MoveQueues::new(after, cluster.engine.info().max_concurrent_moves);
-    let round = |indexes: &Vec<usize>| indexes.iter().map(|it| moving.moves[*it].round).min();
+    let round = |indexes: &Vec<usize>| indexes.iter().map(|index| moving.moves[*index].round).min();
     let is_checked =
         |domain| !input.has_consent(consent_address(input.stack, cluster.name, domain));
     let nodes = is_checked(FailureDomain::Host);
@@ -232,7 +232,7 @@ pub fn steps(
         let database = &regions.replica_map.databases[layout.group(group).database as usize];
         let holders = layout.holders(group).iter();
         let mut now: BTreeSet<String> =
-            holders.filter_map(|it| regions.address(*it).cloned()).collect();
+            holders.filter_map(|index| regions.address(*index).cloned()).collect();
         let mut previous = None;
         for index in indexes {
             let (replica_move, RegionMove { from, to, because, .. }) =
@@ -244,7 +244,8 @@ pub fn steps(
             };
             let has_target = |pool: &&PoolModel<'_>| pool.addresses.contains(target);
             let Some(pool) = cluster.pools.iter().find(has_target) else { return queues.last() };
-            let then = now.iter().filter(|it| *it != source).chain([target]).cloned().collect();
+            let then =
+                now.iter().filter(|holder| *holder != source).chain([target]).cloned().collect();
             let group = regions.replica_map.groups[group as usize];
             let version = versions::release(input, cluster.declared);
             let moved = GroupMove { group, database, version, from: &now, to: &then };
@@ -275,7 +276,7 @@ pub fn steps(
                 );
                 let pod = |address: &String| members::pod_at(pool, address);
                 let others: Vec<ObjectKey> =
-                    now.iter().filter(|it| *it != source).map(pod).collect();
+                    now.iter().filter(|holder| *holder != source).map(pod).collect();
                 if !others.is_empty() && (nodes || zones) {
                     let (object, from) = (pod(target), pod(source));
                     step.expects.push(Expect::ReplicasSeparated {
@@ -319,12 +320,16 @@ impl MoveQueues {
     fn next_queues(&self, members: &[&String]) -> Vec<(String, u32)> {
         let Some(concurrency) = self.concurrency else { return vec![(String::new(), 0)] };
         let count = |member: &String| self.counts.get(member).copied().unwrap_or(0);
-        members.iter().map(|it| ((*it).clone(), count(it) % concurrency.max(1))).collect()
+        members
+            .iter()
+            .map(|member| ((*member).clone(), count(member) % concurrency.max(1)))
+            .collect()
     }
 
     fn dependencies(&self, members: &[&String]) -> BTreeSet<StepId> {
         let queues = self.next_queues(members).into_iter();
-        let last: BTreeSet<StepId> = queues.filter_map(|it| self.last.get(&it).cloned()).collect();
+        let last: BTreeSet<StepId> =
+            queues.filter_map(|queue| self.last.get(&queue).cloned()).collect();
         if last.is_empty() { self.first.clone() } else { last }
     }
 

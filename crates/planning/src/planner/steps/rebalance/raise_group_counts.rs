@@ -31,7 +31,9 @@ pub fn steps(
     };
     let filled = members_of(cluster.declared, cluster, |choice| choice == ScaleOut::Split);
     let pools = cluster.pools.iter();
-    let pool = pools.into_iter().find(|it| it.addresses.iter().any(|it| filled.contains(it)));
+    let pool = pools
+        .into_iter()
+        .find(|pool| pool.addresses.iter().any(|address| filled.contains(address)));
     let Some(pool) = pool else { return Vec::new() };
     let configured = as_configured(context, topology);
     let has_joining = context.joining.iter().any(|(address, _)| filled.contains(address));
@@ -50,7 +52,9 @@ pub fn steps(
     // An upgrade in the same plan restarts the members before the statement is sent, so both versions must accept it.
     let versions = [&topology.version, versions::release(input, cluster.declared)];
     let engine = cluster.engine;
-    if let Some(version) = versions.into_iter().find(|it| !engine.can_raise_group_count(it)) {
+    if let Some(version) =
+        versions.into_iter().find(|version| !engine.can_raise_group_count(version))
+    {
         plan.findings.note_for(
             [&pool.stateful_set],
             format!(
@@ -72,8 +76,8 @@ pub fn steps(
         let database = &context.replica_map.databases[target.database as usize];
         let change = engine.raise_group_count(database, (configured.desired, target.desired));
         let change_name = change.as_ref().map(|change| change.name.clone());
-        let step =
-            change.and_then(|it| change_database::step(input, cluster, pool, it, after.clone()));
+        let step = change
+            .and_then(|change| change_database::step(input, cluster, pool, change, after.clone()));
         if let Some((change_name, step)) = change_name.zip(step) {
             after = [plan.add_statement(cluster.name, &change_name, step)].into();
         }

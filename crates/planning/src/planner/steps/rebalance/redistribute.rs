@@ -188,7 +188,7 @@ fn due_moves(
 fn is_filled_later(cluster: &ClusterModel<'_>, context: &RegionContext<'_>) -> bool {
     let filled = shares::members_of(cluster.declared, cluster, |choice| choice != ScaleOut::None);
     !context.locations.unscheduled.is_empty()
-        && context.joining.iter().any(|(it, _)| filled.contains(it))
+        && context.joining.iter().any(|(address, _)| filled.contains(address))
 }
 
 /// Drains the members that are being removed. Returns the last moves.

@@ -83,7 +83,7 @@ pub fn report(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterMode
     let name = &cluster.database.cluster;
     let required = required_domain(input.stack, name);
     let is_planned = required.is_some()
-        && input.observed.replica_maps.get(name).is_some_and(|it| it.available().is_some());
+        && input.observed.replica_maps.get(name).is_some_and(|view| view.available().is_some());
     let Some(map) = movable_replicas(input.observed, cluster).filter(|_| !is_planned) else {
         return;
     };
@@ -127,8 +127,8 @@ pub fn reason(regions: &RegionContext<'_>, moves: &PlannedMoves, index: usize) -
     let (layout, one) = (&moves.layout, moves.outcome.moves[index]);
     let shared = FailureDomain::ALL.into_iter().find_map(|domain| {
         let id = |member: u32| domain.id_for(layout.member(member));
-        let mut others = layout.holders(one.group).iter().filter(|it| **it != one.from);
-        Some((*others.find(|it| id(**it) == id(one.from))?, domain))
+        let mut others = layout.holders(one.group).iter().filter(|holder| **holder != one.from);
+        Some((*others.find(|holder| id(**holder) == id(one.from))?, domain))
     });
     let neighbour = shared.map(|(other, domain)| {
         format!(

@@ -55,8 +55,10 @@ pub fn steps(
     if !is_allowed {
         return false;
     }
-    let Some(pool) =
-        cluster.pools.iter().find(|pool| pool.addresses.iter().any(|it| filled.contains(it)))
+    let Some(pool) = cluster
+        .pools
+        .iter()
+        .find(|pool| pool.addresses.iter().any(|address| filled.contains(address)))
     else {
         return false;
     };

@@ -29,7 +29,7 @@ pub fn mark_claims(
     let last = work.claims.last().map(|(claim, _)| claim);
     for (claim, live) in &work.claims {
         let current = live.label(LABEL_FORCE_REMOVED);
-        let is_sent = current.is_some_and(|it| it.starts_with(SENT_PREFIX));
+        let is_sent = current.is_some_and(|value| value.starts_with(SENT_PREFIX));
         if current == Some(value)
             || value == "true" && is_sent
             || value != "true" && last != Some(claim)
@@ -68,7 +68,7 @@ pub fn force_removal(
     let consequence = forced_removals::describe_effect(removal, *regions);
     let sent_label = format!("{SENT_PREFIX}{id}");
     let is_sent =
-        work.claims.iter().any(|(_, it)| it.label(LABEL_FORCE_REMOVED) == Some(&sent_label));
+        work.claims.iter().any(|(_, claim)| claim.label(LABEL_FORCE_REMOVED) == Some(&sent_label));
     if !is_sent {
         let (object, cluster, address) = (pod.clone(), cluster_name.clone(), address.clone());
         let action = Action::Execute {

@@ -59,9 +59,10 @@ impl<'a> MemberReplacement<'a> {
     pub fn reserved_ids(&self, plan: &PlanDraft) -> BTreeSet<StepId> {
         let DeadMember { name, cluster, pool, pod, .. } = &self.failed;
         let pools = cluster.pools.iter();
-        let waits = pools.flat_map(|it| [ready_id(&it.stateful_set), join_id(name, &it.name)]);
+        let waits =
+            pools.flat_map(|pool| [ready_id(&pool.stateful_set), join_id(name, &pool.name)]);
         let change = plan.changes.get(&pool.stateful_set);
-        let update = change.filter(|it| it.operation == ChangeOperation::Update);
+        let update = change.filter(|change| change.operation == ChangeOperation::Update);
         let new_members =
             update.map(|_| StepName::Join(name, &pool.name, MemberFilter::New).into());
         waits.chain(new_members).chain(self.pod_to_delete.map(|_| delete_id(pod))).collect()

@@ -115,14 +115,14 @@ fn with_live_env_order(live: &Value, manifest: &Value) -> Value {
     let mut manifest = manifest.clone();
     let live = StatefulSetView(live).template();
     for container in containers_mut(&mut manifest["spec"]["template"]) {
-        let Some(before) = live.containers().find(|it| it.0["name"] == container["name"]) else {
+        let Some(before) = live.containers().find(|old| old.0["name"] == container["name"]) else {
             continue;
         };
         if let Some(env) = container.get_mut("env").and_then(Value::as_array_mut) {
             env.sort_by_key(|variable| {
                 before
                     .env()
-                    .position(|it| it.name() == EnvView(variable).name())
+                    .position(|old| old.name() == EnvView(variable).name())
                     .unwrap_or(usize::MAX)
             });
         }

@@ -154,7 +154,7 @@ impl<'a> RollingRestart<'a> {
         }
         plan.findings.merge(rollout::warn_downtime(topology, pool, ready.len()));
         let is_leader = |key: &ObjectKey| {
-            topology.voters.get(&address(input, key)).is_some_and(|it| it.is_leader)
+            topology.voters.get(&address(input, key)).is_some_and(|voter| voter.is_leader)
         };
         ready.sort_by_key(|(key, _)| (is_leader(key), Reverse(names::ordinal(key))));
         for (key, pod) in ready {
@@ -188,7 +188,7 @@ fn unreachable_members<'a>(cluster: &ClusterModel<'a>) -> BTreeSet<&'a str> {
     let Some(topology) = cluster.topology else {
         return BTreeSet::new();
     };
-    let unreachable = topology.members.keys().filter(|it| topology.is_unreachable(it));
+    let unreachable = topology.members.keys().filter(|address| topology.is_unreachable(address));
     let unreachable: BTreeSet<&str> = unreachable.map(String::as_str).collect();
     if unreachable.len() * 2 < topology.members.len() { unreachable } else { BTreeSet::new() }
 }
@@ -310,5 +310,5 @@ fn down_members<'a>(
     let exists = move |address: &&String| {
         names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) < live_replicas)
     };
-    pool.addresses.iter().filter(exists).filter(move |it| !is_serving(it)).cloned()
+    pool.addresses.iter().filter(exists).filter(move |address| !is_serving(address)).cloned()
 }

@@ -33,16 +33,20 @@ pub fn check_with_placement(
     let indexes =
         (0..).zip(&regions.replica_map.members).filter(|(_, address)| removed.contains(*address));
     let (indexes, layout): (BTreeSet<u32>, _) =
-        (indexes.map(|(it, _)| it).collect(), regions.layout());
+        (indexes.map(|(index, _)| index).collect(), regions.layout());
     let mut colocations = SeparationLoss::from_removal(&layout, &indexes);
     let cause = if colocations.is_empty() {
         ColocationCause::for_moves(regions.locations)
     } else {
         cause(topology, &removed, why)
     };
-    let moves = |group: &u32| layout.holders(*group).iter().any(|it| indexes.contains(it));
+    let moves = |group: &u32| layout.holders(*group).iter().any(|holder| indexes.contains(holder));
     let groups = layout.groups().filter(moves).collect();
-    regions.locations.unknown.iter().for_each(|it| colocations.add_unknown(&layout, *it, &groups));
+    regions
+        .locations
+        .unknown
+        .iter()
+        .for_each(|domain| colocations.add_unknown(&layout, *domain, &groups));
     plan.findings.merge(
         Colocation::new(regions.cluster, &colocations, cause).require_consent(regions.input),
     );
@@ -72,15 +76,17 @@ pub fn check_without_placement(
     };
     let locations = Locations::new(input, cluster.name, cluster, &replica_map);
     let all: BTreeSet<&String> =
-        storing().flat_map(|it| &it.addresses).chain(&replica_map.members).collect();
+        storing().flat_map(|pool| &pool.addresses).chain(&replica_map.members).collect();
     let is_at_risk = |(at, domain): &(usize, FailureDomain)| {
         let number = |address: &String| locations.numbers(address).map(|numbers| numbers[*at]);
         let mut seen = BTreeSet::new();
-        let mut shared = all.iter().filter_map(|it| number(it)).filter(|it| !seen.insert(*it));
+        let mut shared =
+            all.iter().filter_map(|address| number(address)).filter(|number| !seen.insert(*number));
         locations.unknown.contains(domain)
-            || shared.any(|shared| removed.iter().any(|it| number(it) != Some(shared)))
+            || shared.any(|shared| removed.iter().any(|address| number(address) != Some(shared)))
     };
-    let domains = FailureDomain::ALL.into_iter().enumerate().filter(is_at_risk).map(|(_, it)| it);
+    let domains =
+        FailureDomain::ALL.into_iter().enumerate().filter(is_at_risk).map(|(_, domain)| domain);
     let why = "the database did not report its replica placement";
     plan.findings.merge(
         Colocation::with_unknown_count(cluster.name, domains, cause(topology, &removed, why))
@@ -89,9 +95,10 @@ pub fn check_without_placement(
 }
 
 fn cause(topology: &Topology, removed: &BTreeSet<String>, why: &str) -> ColocationCause {
-    let names = summarize_names(&removed.iter().map(|it| host(it)).collect::<Vec<&str>>());
+    let names =
+        summarize_names(&removed.iter().map(|address| host(address)).collect::<Vec<&str>>());
     let has_failed = |address: &String| {
-        topology.members.get(address).is_some_and(|it| it.state == MemberState::Unknown)
+        topology.members.get(address).is_some_and(|member| member.state == MemberState::Unknown)
     };
     if removed.iter().any(has_failed) {
         ColocationCause::Failed(names)
@@ -114,7 +121,8 @@ fn removed<'a>(
     let sets = cluster.pools.iter().map(|pool| pool.stateful_set.name.as_str());
     let steps = plan.steps.about(sets.chain([cluster.name]));
     let removed = steps.into_iter().filter_map(|(_, step)| removes(step));
-    let holds = |address: &&String| topology.members.get(*address).is_some_and(|it| it.regions > 0);
+    let holds =
+        |address: &&String| topology.members.get(*address).is_some_and(|member| member.regions > 0);
     let removed: BTreeSet<String> = removed.filter(holds).cloned().collect();
     (!removed.is_empty()).then_some((topology, removed))
 }

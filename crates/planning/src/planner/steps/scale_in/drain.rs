@@ -118,7 +118,8 @@ fn wait_for_restarts(
     let members = wording::count(others.len(), shrinking.desired.title);
     let title =
         format!("wait for the database to report the other {members} of `{}` as running", set.name);
-    let addresses = others.iter().map(|it| members::address(input.stack, &set.name, *it)).collect();
+    let addresses =
+        others.iter().map(|ordinal| members::address(input.stack, &set.name, *ordinal)).collect();
     let until = waits::until_serving(input, shrinking.cluster.name, addresses);
     let timeout = durations::ready_seconds(shrinking.desired) + JOIN_TIMEOUT_SECONDS;
     let step = Step::waiting(title, WHILE_OTHERS_RESTART, after.clone(), until, timeout);
@@ -139,7 +140,7 @@ fn ready_preconditions(
         return vec![ready(shrinking.desired.stateful_set.clone())];
     }
     let others = shrinking.surviving_ordinals(departing, ordinal + 1);
-    others.into_iter().map(|it| ready(shrinking.pod(it))).collect()
+    others.into_iter().map(|other| ready(shrinking.pod(other))).collect()
 }
 
 /// Adds the step that drains and decommissions a member, if the database lists it and the step is not planned yet. `is_emptied`

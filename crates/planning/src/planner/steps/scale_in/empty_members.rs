@@ -72,7 +72,9 @@ pub fn check(
     move_blocker(plan, name, &expected, regions, layout, outcome).map_or(Ok(()), Err)?;
     // A read-only member hands over its replicas like any other; that includes IoTDB's compute nodes.
     let is_down = |state| !matches!(state, MemberState::Running | MemberState::ReadOnly);
-    if let Some((address, member)) = topology.members.iter().find(|(_, it)| is_down(it.state)) {
+    if let Some((address, member)) =
+        topology.members.iter().find(|(_, member)| is_down(member.state))
+    {
         return Err(format!("{} is {}", host(address), member.status));
     }
     if outcome

@@ -101,9 +101,9 @@ fn remove_leftover_member(
             };
             let forced =
                 forced_removal::forced_removal(input, cluster.declared, topology, &address);
-            let offer = forced.ok().map(|it| forced_removals::suggestion(&pod, &it));
+            let offer = forced.ok().map(|removal| forced_removals::suggestion(&pod, &removal));
             let (offer, consents) = offer.unzip();
-            let offer = offer.map(|it| format!(" {it}."));
+            let offer = offer.map(|offer| format!(" {offer}."));
             let text = format!(
                 "The database lists {} as {} ({holds}), but its StatefulSet no longer includes that member. tsinfra \
                  keeps the member and its PVC: {}. {restore_help}.{}",

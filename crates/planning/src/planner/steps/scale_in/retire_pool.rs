@@ -30,7 +30,7 @@ const POOL_UNDECLARED: &str = "the stack no longer declares its pool";
 /// Adds waits for members that are still joining the cluster, because they will receive the data of a removed pool.
 pub fn wait_for_receivers(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     for pool in &cluster.pools {
-        if pool.members.iter().any(|it| it.is_joining()) {
+        if pool.members.iter().any(|member| member.is_joining()) {
             let because = "they receive the data from the decommissioned members";
             waits::ensure_pool_wait(input, plan, pool, because);
         }
@@ -105,7 +105,12 @@ pub fn delete_pools(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         for pool in pools.iter().filter(|pool| retired_pools::exists(input, &pool.stateful_set)) {
             let address = input.stack.pool_address(cluster.name, &pool.name).to_string();
             let set = pool.stateful_set.to_string();
-            if !plan.findings.refusals.iter().any(|it| it.address == address || it.address == set) {
+            if !plan
+                .findings
+                .refusals
+                .iter()
+                .any(|refusal| refusal.address == address || refusal.address == set)
+            {
                 delete_set_and_service(input, plan, pool);
             }
         }
@@ -136,7 +141,7 @@ fn delete_set_and_service(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &De
     }
     let service = input.stack.names.service(set);
     let is_ours =
-        |it: &&LiveObject| ownership::is_managed(input.stack, input.observed, &service, it);
+        |live: &&LiveObject| ownership::is_managed(input.stack, input.observed, &service, live);
     if let Some(live) = input.observed.objects.get(&service).filter(is_ours) {
         let step = deletion(plan, &service, live, POOL_UNDECLARED, after);
         plan.add_step(delete_id(&service), Step { timeout_seconds: API_TIMEOUT_SECONDS, ..step });

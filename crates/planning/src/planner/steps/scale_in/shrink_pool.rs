@@ -62,7 +62,7 @@ fn shrink(
         input.desired.objects.get(set).map(|object| with_replicas(&object.manifest, ordinal));
     let manifest = manifest.unwrap_or_default();
     // The first update also applies all other changes, so later updates must expect them.
-    let before = match input.previews.get(set).map(|it| &it.result) {
+    let before = match input.previews.get(set).map(|previewed| &previewed.result) {
         Some(Preview::Stored(stored)) if ordinal + 1 < shrinking.current_replicas => stored,
         _ => &live.value,
     };

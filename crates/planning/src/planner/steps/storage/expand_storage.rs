@@ -50,7 +50,9 @@ pub fn add_expansion_steps(
 /// Expands single PVCs that are filling up. Their StatefulSets keep the size that the stack declares.
 pub fn requested(input: &PlanInput<'_>, plan: &mut PlanDraft, sizes: &BTreeMap<ObjectKey, String>) {
     let claims = input.model.pools().flat_map(|pool| expansion::claim_sizes(input, pool));
-    for claim in claims.filter_map(|it| Some(ClaimExpansion { to: sizes.get(it.key)?, ..it })) {
+    for claim in
+        claims.filter_map(|claim| Some(ClaimExpansion { to: sizes.get(claim.key)?, ..claim }))
+    {
         plan.findings.merge(claim_expansion::check_requested(input, &claim));
         let because = "its volume is filling up";
         plan.changes.insert(claim.key.clone(), claim_expansion::change(&claim, because));

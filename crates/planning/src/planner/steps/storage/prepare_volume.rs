@@ -42,7 +42,7 @@ pub fn steps(
         .collect();
     let last_steps: BTreeMap<ObjectKey, StepId> = volumes
         .iter()
-        .map(|(volume, it)| (volume.clone(), preparation_job(input, it).steps(input, plan)))
+        .map(|(volume, job)| (volume.clone(), preparation_job(input, job).steps(input, plan)))
         .collect();
     for (tier, objects) in &input.desired.tiers {
         let title =

@@ -28,14 +28,14 @@ const BECAUSE: &str = "its PVC was deleted, and you confirmed that the volume ca
 /// are none. Otherwise the plan must contain nothing else, because the other rules assume that a member without a PVC is new.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) -> bool {
     let (mut clusters, _) = stranded::clusters(input);
-    clusters.retain(|it| choice(input, it) != StrandedChoice::StartEmpty);
+    clusters.retain(|cluster| choice(input, cluster) != StrandedChoice::StartEmpty);
     let namespace = ObjectKey::cluster_scoped(Kind::Namespace, &input.stack.namespace);
     let live_namespace = input.observed.objects.get(&namespace);
     if clusters.is_empty() || live_namespace.is_some_and(LiveObject::is_terminating) {
         return false;
     }
     let parts = parts::parts(input.stack, input.desired, input.observed);
-    clusters.retain(|it| it.model.sets().any(|set| selection.selects(set, &parts)));
+    clusters.retain(|cluster| cluster.model.sets().any(|set| selection.selects(set, &parts)));
     if clusters.is_empty() {
         return false;
     }
@@ -107,7 +107,7 @@ fn claim_manifest(input: &PlanInput<'_>, volume: &StrandedVolume<'_>) -> Option<
     // A PVC does not bind to a smaller volume. The next plan expands the volume.
     let sizes = [ClaimView(template).request(), volume.live.as_volume().capacity()];
     spec["resources"]["requests"]["storage"] =
-        json!(sizes.into_iter().flatten().min_by_key(|it| bytes(it)));
+        json!(sizes.into_iter().flatten().min_by_key(|size| bytes(size)));
     Some(json!({
         "apiVersion": claim.kind.api_version(),
         "kind": claim.kind.as_str(),

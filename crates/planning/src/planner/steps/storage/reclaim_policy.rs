@@ -38,8 +38,10 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a Object
     }
     for tier in input.stack.storage.values().filter(|tier| !tier.is_local()) {
         let class = ObjectKey::cluster_scoped(Kind::StorageClass, input.stack.storage_class(tier));
-        let is_recreated =
-            plan.changes.get(&class).is_some_and(|it| it.operation == ChangeOperation::Replace);
+        let is_recreated = plan
+            .changes
+            .get(&class)
+            .is_some_and(|change| change.operation == ChangeOperation::Replace);
         // A volume that an administrator set to `Retain` changes only together with its class.
         if tier.reclaim == Reclaim::Delete && !is_recreated {
             continue;

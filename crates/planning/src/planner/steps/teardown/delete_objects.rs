@@ -36,10 +36,13 @@ pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         if plan.steps.all().len() > before {
             plan.findings.merge(consent::check_protection(input, cluster));
             // Another file with the same stack name may declare it.
-            let recorded =
-                input.observed.inventory.as_ref().and_then(|it| it.clusters.get(cluster)?.engine);
-            let declared = input.stack.clusters.get(cluster).map(|it| it.engine);
-            if declared.is_none() || recorded.is_some_and(|it| Some(it) != declared) {
+            let recorded = input
+                .observed
+                .inventory
+                .as_ref()
+                .and_then(|inventory| inventory.clusters.get(cluster)?.engine);
+            let declared = input.stack.clusters.get(cluster).map(|declared| declared.engine);
+            if declared.is_none() || recorded.is_some_and(|engine| Some(engine) != declared) {
                 plan.findings.merge(consent::check_deletion(input, cluster));
             }
         }
@@ -68,7 +71,7 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             .observed
             .objects
             .get(key)
-            .is_some_and(|it| certificates::is_served(input, key, it)),
+            .is_some_and(|secret| certificates::is_served(input, key, secret)),
         _ => false,
     };
     let undeclared: Vec<(&ObjectKey, &LiveObject)> = ownership::owned(input)

@@ -34,13 +34,13 @@ pub fn steps(
             .filter(|key| key.kind == Kind::PersistentVolumeClaim)
             .collect();
         let is_deleted = |key: &&ObjectKey| {
-            plan.changes.get(*key).is_some_and(|it| it.operation == ChangeOperation::Delete)
+            plan.changes.get(*key).is_some_and(|change| change.operation == ChangeOperation::Delete)
         };
         let mut declared = input.stack.clusters.values();
         if !claims.iter().all(is_deleted) {
             keep(plan, key, live, "the cluster's retained volumes need its password");
         } else if input.purpose() == PlanPurpose::Apply
-            && declared.any(|it| it.credentials.as_ref() == Some(&key.name))
+            && declared.any(|cluster| cluster.credentials.as_ref() == Some(&key.name))
         {
             keep(plan, key, live, "another cluster uses it");
         } else {

@@ -94,7 +94,7 @@ fn classes_of<'a>(key: &ObjectKey, live: &'a LiveObject) -> impl Iterator<Item =
         Kind::StatefulSet => claim_templates(&live.value),
         _ => &[],
     };
-    specified.iter().map(|it| ClaimView(it).class_name().unwrap_or_default())
+    specified.iter().map(|claim| ClaimView(claim).class_name().unwrap_or_default())
 }
 
 /// For each StorageClass, one bound or pending PVC outside this stack that uses the class.

@@ -41,7 +41,7 @@ pub fn keep(plan: &mut PlanDraft, key: &ObjectKey, live: &LiveObject, because: &
     let mut summary = describe(key, live);
     // Manual cleanup requires the location of the data.
     if let Some(VolumeDirectory { path, nodes }) =
-        VolumeDirectory::from_volume(&live.value).filter(|it| !it.nodes.is_empty())
+        VolumeDirectory::from_volume(&live.value).filter(|directory| !directory.nodes.is_empty())
     {
         summary = format!("{summary} at {path} on {}", nodes.join(", "));
     }

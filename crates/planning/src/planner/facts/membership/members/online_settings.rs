@@ -20,7 +20,7 @@ use crate::planner::input::PlanInput;
 pub fn wanted<'a>(input: &PlanInput<'a>, set: &ObjectKey) -> BTreeMap<&'a str, &'a str> {
     let cluster = input.desired.pool_of(set).and_then(|(name, ..)| input.stack.clusters.get(name));
     let both = cluster.zip(input.desired.objects.get(set));
-    both.map(|(cluster, it)| online::values(cluster, StatefulSetView(&it.manifest).template()))
+    both.map(|(cluster, set)| online::values(cluster, StatefulSetView(&set.manifest).template()))
         .unwrap_or_default()
 }
 
@@ -38,7 +38,7 @@ fn record<'a>(
 ) -> Option<&'a OnlineSettings> {
     let (cluster, ..) = input.desired.pool_of(&pool.stateful_set)?;
     let state = input.observed.inventory.as_ref()?.clusters.get(cluster)?;
-    state.online_settings.get(pod.metadata().name()?).filter(|it| it.uid == pod.uid())
+    state.online_settings.get(pod.metadata().name()?).filter(|record| record.uid == pod.uid())
 }
 
 /// True if a statement gave the pod a setting that the stack has since removed. Only a new pod returns to the default.
@@ -61,8 +61,8 @@ pub fn pending(
     let record = record(input, pool, pod);
     let mut values = wanted(input, &pool.stateful_set);
     values.retain(|name, value| {
-        record.is_some_and(|it| it.values.contains_key(*name))
-            || container.variable(name).and_then(|it| it.value()) != Some(*value)
+        record.is_some_and(|record| record.values.contains_key(*name))
+            || container.variable(name).and_then(|variable| variable.value()) != Some(*value)
     });
     let sent = OnlineSettings {
         uid: pod.uid().to_owned(),

@@ -47,13 +47,15 @@ impl<'a> AvailableVolumes<'a> {
             }
             slots.insert(node.clone(), members);
         }
-        let needed = tiers(input, &local).flat_map(|it| free_volumes::needed(input, it)).collect();
+        let needed =
+            tiers(input, &local).flat_map(|tier| free_volumes::needed(input, tier)).collect();
         Self { local, free, slots, needed }
     }
 
     /// Counts a pool's members that have no volumes at all. A member that still has a volume returns to that volume's node.
     pub fn new_member_count(&self, pool: &DesiredPool) -> usize {
-        let is_new = |ordinal: &u32| pool.claims_of(*ordinal).all(|it| self.needed.contains(&it));
+        let is_new =
+            |ordinal: &u32| pool.claims_of(*ordinal).all(|claim| self.needed.contains(&claim));
         (0..pool.replicas()).filter(is_new).count()
     }
 

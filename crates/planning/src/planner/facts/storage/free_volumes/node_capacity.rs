@@ -55,7 +55,7 @@ pub fn has_all_volumes_on_node(input: &PlanInput<'_>, declared: &Pool, volume: &
     let desired_volume = input.desired.objects.get(volume);
     let node = desired_volume
         .and_then(|desired_volume| preparation::directory(&desired_volume.manifest))
-        .map(|it| it.node);
+        .map(|directory| directory.node);
     let all = group_by_node(input, &local, &|input, tier| {
         let mut all = free_volumes::recyclable(input, tier);
         all.retain(|key| input.has_consent(key));

@@ -61,10 +61,13 @@ fn pod_usage(pod: &Value, resource: &str) -> u128 {
     };
     let container_usage = |container: ContainerView<'_>| -> u128 {
         let amount = container.resource(kind, name);
-        amount.and_then(|it| it.parse::<Quantity>().ok()).map_or(0, |it| it.milli().into())
+        amount
+            .and_then(|amount| amount.parse::<Quantity>().ok())
+            .map_or(0, |amount| amount.milli().into())
     };
-    let (sidecars, init_containers): (Vec<_>, Vec<_>) =
-        PodView(pod).init_containers().partition(|it| it.restart_policy() == Some("Always"));
+    let (sidecars, init_containers): (Vec<_>, Vec<_>) = PodView(pod)
+        .init_containers()
+        .partition(|container| container.restart_policy() == Some("Always"));
     let run: u128 = PodView(pod).containers().chain(sidecars).map(container_usage).sum();
     init_containers.into_iter().map(container_usage).fold(run, u128::max)
 }

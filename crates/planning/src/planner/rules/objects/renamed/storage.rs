@@ -22,8 +22,10 @@ pub fn consolidate(input: &PlanInput<'_>, mut found: Findings) -> Findings {
         if volumes.len() < 2 {
             continue;
         }
-        found.refusals.retain(|it| !(it.rule == Rule::Directory && is_one_of(it, &volumes)));
-        if found.refusals.iter().any(|it| it.rule == Rule::Renamed) {
+        found
+            .refusals
+            .retain(|refusal| !(refusal.rule == Rule::Directory && is_one_of(refusal, &volumes)));
+        if found.refusals.iter().any(|refusal| refusal.rule == Rule::Renamed) {
             continue;
         }
         found.block(
@@ -80,17 +82,19 @@ fn check_other_namespace(input: &PlanInput<'_>, found: &mut Findings) {
         let Some(live) = input.observed.objects.get(key).filter(|live| is_taken(key, live)) else {
             continue;
         };
-        tiers.extend(tier_of(&object.manifest).map(|it| input.stack.tier_address(it).to_string()));
+        tiers.extend(
+            tier_of(&object.manifest).map(|tier| input.stack.tier_address(tier).to_string()),
+        );
         namespaces.extend(live.claim_ref().and_then(|claim| claim.namespace));
         objects.insert(key.clone());
     }
     if objects.len() < 2 {
         return;
     }
-    found.refusals.retain(|it| {
-        let is_of_tier = it.rule == Rule::Volumes && tiers.contains(&it.address);
-        let is_foreign = it.rule == Rule::Foreign
-            && it.address.parse::<ObjectKey>().is_ok_and(|key| objects.contains(&key));
+    found.refusals.retain(|refusal| {
+        let is_of_tier = refusal.rule == Rule::Volumes && tiers.contains(&refusal.address);
+        let is_foreign = refusal.rule == Rule::Foreign
+            && refusal.address.parse::<ObjectKey>().is_ok_and(|key| objects.contains(&key));
         !(is_of_tier || is_foreign)
     });
     let location = match namespaces.first() {

@@ -15,11 +15,11 @@ pub fn consolidate(input: &PlanInput<'_>, mut found: Findings) -> Findings {
         let is_consequence = |blocked_address: &str| {
             let key = blocked_address.parse::<ObjectKey>().ok();
             let wanted = key.as_ref().and_then(|key| input.desired.objects.get(key));
-            let is_tier_volume = key.as_ref().is_some_and(|it| it.kind == Kind::PersistentVolume)
+            let is_tier_volume = key.as_ref().is_some_and(|key| key.kind == Kind::PersistentVolume)
                 && wanted.is_some_and(|volume| tier_of(&volume.manifest) == Some(new_name));
             blocked_address == address.to_string() || is_tier_volume
         };
-        found.refusals.retain(|it| !is_consequence(&it.address));
+        found.refusals.retain(|refusal| !is_consequence(&refusal.address));
         let old = input.stack.tier_address(old);
         found.block(
             &address,

@@ -29,7 +29,7 @@ pub(super) fn check(
     if let Err(Unsupported { reason, help }) = compare(input, cluster, pool, &key, has_begun) {
         found.block(&key, Rule::Import, reason, help);
     } else if let Some(Preview::Rejected(why)) =
-        input.previews.get(&dry_run_key(&key)).map(|it| &it.result)
+        input.previews.get(&dry_run_key(&key)).map(|previewed| &previewed.result)
     {
         found.block(
             &key,
@@ -50,10 +50,10 @@ fn compare(
 ) -> Result<(), Unsupported> {
     let differs = |reason: String| Unsupported::new(reason, IMPORT_AGAIN);
     let names = input.stack.pool_names(cluster, pool);
-    let set = ForeignSet::read(input.observed, key).filter(|it| {
+    let set = ForeignSet::read(input.observed, key).filter(|set| {
         names.is_inherited
-            && it.engine == cluster.engine
-            && is_foreign_set(&input.stack.name, it.live)
+            && set.engine == cluster.engine
+            && is_foreign_set(&input.stack.name, set.live)
     });
     let set = set.ok_or_else(|| {
         differs(format!(
@@ -90,7 +90,7 @@ fn compare(
     }
     let volumes = set.volumes(&config)?;
     for content in VolumeContent::ALL {
-        let declared = pool.storage().find(|(it, _)| *it == content);
+        let declared = pool.storage().find(|(declared, _)| *declared == content);
         let [live, template] = [
             volumes.claim_templates.get(&content).map(String::as_str),
             declared.map(|_| names.claim_template(content)),
@@ -101,11 +101,11 @@ fn compare(
             template.unwrap_or("none").to_owned(),
         )?;
         let class = declared
-            .and_then(|(_, it)| input.stack.storage.get(&it.tier))
+            .and_then(|(_, storage)| input.stack.storage.get(&storage.tier))
             .map(|tier| input.stack.storage_class(tier));
-        for claim in (0..pool.nodes)
-            .filter_map(|it| input.observed.objects.get(&input.stack.names.claim(key, content, it)))
-        {
+        for claim in (0..pool.nodes).filter_map(|ordinal| {
+            input.observed.objects.get(&input.stack.names.claim(key, content, ordinal))
+        }) {
             same(
                 "the StorageClass",
                 format!("`{}`", claim.as_claim().class_name().unwrap_or_default()),

@@ -38,7 +38,9 @@ impl Takeover<'_, '_> {
         let objects = foreign::objects(stack, observed, self.cluster);
         let mut after = BTreeSet::new();
         let is_owned = |live: &LiveObject| {
-            PreviousOwner::of(live).iter().any(|it| matches!(it, PreviousOwner::Operator { .. }))
+            PreviousOwner::of(live)
+                .iter()
+                .any(|owner| matches!(owner, PreviousOwner::Operator { .. }))
         };
         for (key, live) in objects.iter().filter(|(_, live)| is_owned(live)) {
             let patch = ObjectPatch {
@@ -57,7 +59,7 @@ impl Takeover<'_, '_> {
         let released = after.clone();
         let previous: BTreeSet<PreviousOwner> =
             objects.iter().flat_map(|(_, live)| PreviousOwner::of(live)).collect();
-        for (key, live) in previous.iter().flat_map(|it| it.records(observed)) {
+        for (key, live) in previous.iter().flat_map(|owner| owner.records(observed)) {
             let patch = ObjectPatch {
                 body: owners::hide_record(),
                 title: format!("hide {key} from Helm, and keep its content"),
@@ -93,7 +95,7 @@ impl Takeover<'_, '_> {
 
     fn adoption_patch(&self, key: &ObjectKey, live: &LiveObject) -> (Value, &'static str) {
         let PlanInput { stack, desired, .. } = *self.input;
-        let manifest = |key: &ObjectKey| desired.objects.get(key).map(|it| &it.manifest);
+        let manifest = |key: &ObjectKey| desired.objects.get(key).map(|object| &object.manifest);
         let template = stack
             .names
             .set_of_claim(key)
@@ -126,7 +128,8 @@ impl Takeover<'_, '_> {
         after: &BTreeSet<StepId>,
     ) -> Vec<StepId> {
         let PlanInput { stack, observed, .. } = *self.input;
-        let container = ForeignSet::read(observed, set).and_then(|it| it.container.name());
+        let container =
+            ForeignSet::read(observed, set).and_then(|foreign| foreign.container.name());
         let pods = observed
             .pods_of(set)
             .filter(|(_, pod)| !pod.is_terminating() && pod.label(LABEL_POOL).is_none());
