@@ -69,9 +69,13 @@ impl DraftSteps {
             self.subjects.entry(name).or_default().insert(id.clone());
         }
         match map(self).get_mut(&id) {
-            None => drop(map(self).insert(id, (step, after))),
+            None => {
+                map(self).insert(id, (step, after));
+            }
             Some((first, before)) if *first == step && after.is_subset(before) => {}
-            Some((_, before)) => drop(before.insert(id)),
+            Some((_, before)) => {
+                before.insert(id);
+            }
         }
     }
 

@@ -92,7 +92,9 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             fixed_settings::store_in_inventory(input, name, entry);
             // A partial plan may create the members without the restore, which then stays due.
             match cluster_restore(input, name) {
-                ClusterRestore::Due(..) => drop(entry.restoring.insert(String::new())),
+                ClusterRestore::Due(..) => {
+                    entry.restoring.insert(String::new());
+                }
                 ClusterRestore::Abandoned { is_confirmed: false } => {}
                 ClusterRestore::Abandoned { .. } | ClusterRestore::None => {
                     entry.restoring.remove("");

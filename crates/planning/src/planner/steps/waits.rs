@@ -110,10 +110,11 @@ pub fn wait_joined(
 
 /// Adds a step that waits for a pool to join. If the StatefulSet has no step, [`ensure_pool_wait`] may replace this step.
 pub fn add_join(plan: &mut PlanDraft, pool: &PoolModel<'_>, step: Step) {
+    let id = join_id(&pool.cluster.name, &pool.name);
     if is_reconciled(plan, pool) {
-        drop(plan.add_step(join_id(&pool.cluster.name, &pool.name), step))
+        plan.add_step(id, step);
     } else {
-        plan.steps.add_fallback(join_id(&pool.cluster.name, &pool.name), step)
+        plan.steps.add_fallback(id, step);
     }
 }
 

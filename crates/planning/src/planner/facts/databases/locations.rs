@@ -157,7 +157,9 @@ fn add_joining<'a>(
                 continue;
             }
             match node_of(input, &members::pod_at(pool, address)) {
-                Some(node) => drop(sites.insert(address, on_node(input, node))),
+                Some(node) => {
+                    sites.insert(address, on_node(input, node));
+                }
                 None => unscheduled.push(address),
             }
         }

@@ -258,8 +258,8 @@ pub fn impact(
         return Ok((impact, None));
     }
     departing.iter().for_each(|member| layout.set_move_role(*member, MoveRole::Draining));
-    let (found, apart) = evacuate::evacuate_with_widest_separation(&layout, TOLERANCE)?;
-    let wanted = PlacementGoal { separation: apart, tolerance: TOLERANCE };
+    let (found, separation) = evacuate::evacuate_with_widest_separation(&layout, TOLERANCE)?;
+    let wanted = PlacementGoal { separation, tolerance: TOLERANCE };
     let ordered = match engine.info().max_concurrent_moves.filter(|_| context.chooses_targets) {
         Some(at_once) => schedule(&layout, &found.moves, at_once),
         None => schedule_sequentially(&found.moves),

@@ -42,7 +42,9 @@ pub fn lag(observed: &Observed, database: &DatabaseScope) -> Option<Lag> {
                     lag.stalled_senders.insert(link.sender.to_owned());
                 }
             }
-            LinkState::Unmetered(_) => drop(lag.unmetered.insert(host(link.sender).to_owned())),
+            LinkState::Unmetered(_) => {
+                lag.unmetered.insert(host(link.sender).to_owned());
+            }
             LinkState::Unknown(_) => lag.unknown.push(link.to_string()),
         }
     }

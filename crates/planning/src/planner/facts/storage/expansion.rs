@@ -115,10 +115,12 @@ pub fn size_change(key: &ObjectKey, fields: &[FieldChange]) -> SizeChange {
         .filter(|field| is_size_field(&field.path))
         .map(|field| (size(&field.before), size(&field.after)))
         .collect();
-    match () {
-        () if sizes.iter().any(|(before, after)| before > after) => SizeChange::Decrease,
-        () if sizes.iter().any(|(before, after)| before < after) => SizeChange::Increase,
-        () => SizeChange::Unchanged,
+    if sizes.iter().any(|(before, after)| before > after) {
+        SizeChange::Decrease
+    } else if sizes.iter().any(|(before, after)| before < after) {
+        SizeChange::Increase
+    } else {
+        SizeChange::Unchanged
     }
 }
 

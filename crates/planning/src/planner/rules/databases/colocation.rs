@@ -94,9 +94,10 @@ pub struct Colocation<'a> {
 }
 
 impl<'a> Colocation<'a> {
-    /// Counts the region groups in `closer` that end up on fewer nodes or in fewer zones. `closer` may be empty.
-    pub fn new(cluster: &'a str, closer: &SeparationLoss, cause: ColocationCause) -> Self {
-        let counts = FailureDomain::ALL.into_iter().map(|domain| (domain, closer.count(domain)));
+    /// Counts the region groups in `colocations` that end up on fewer nodes or in fewer zones. `colocations` may be empty.
+    pub fn new(cluster: &'a str, colocations: &SeparationLoss, cause: ColocationCause) -> Self {
+        let counts =
+            FailureDomain::ALL.into_iter().map(|domain| (domain, colocations.count(domain)));
         let groups = counts.filter(|(_, n)| *n > 0).map(|(domain, n)| (domain, Some(n))).collect();
         Self { cluster, groups, cause }
     }

@@ -199,14 +199,14 @@ pub fn report_undeclared(
     let closest = new.and_then(|new| nearest(new, undeclared.iter().copied()));
     undeclared.sort_by_key(|name| Some(*name) != closest);
     if let Some(new) = new.filter(|_| !undeclared.is_empty()) {
-        let (it, noun) = if undeclared.len() == 1 {
+        let (renamed, noun) = if undeclared.len() == 1 {
             ("that database", "database")
         } else {
             ("one of those databases", "databases")
         };
         found.note(format!(
             "{} also has the {noun} {}, which the stack does not declare and this plan does not change. If you renamed \
-             {it}, the data stays under the old name, and `{new}` starts empty.",
+             {renamed}, the data stays under the old name, and `{new}` starts empty.",
             input.stack.cluster_address(&declared.name),
             summarize_names(&undeclared),
         ));

@@ -69,11 +69,11 @@ fn consents(pod: Option<&ObjectKey>, lost: &[String]) -> Vec<String> {
 }
 
 /// Formats the first few region group IDs, and the number of remaining groups.
-fn format_group_ids(groups: &[i64], words: &EngineTerms) -> String {
+fn format_group_ids(groups: &[i64], terms: &EngineTerms) -> String {
     const SHOWN: usize = 8;
     let ids: Vec<String> = groups.iter().take(SHOWN).map(ToString::to_string).collect();
     let more = groups.len().saturating_sub(SHOWN);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let plural = if groups.len() == 1 { "" } else { "s" };
-    format!("{}{plural} {}{more}", words.id_prefix, ids.join(", "))
+    format!("{}{plural} {}{more}", terms.id_prefix, ids.join(", "))
 }

@@ -55,7 +55,7 @@ fn note(input: &PlanInput<'_>, plan: &PlanDraft, model: &PoolModel<'_>) -> Optio
     let counts = addresses.iter().map(|address| (address, count(address)));
     let (address, (now, regions)) = counts.max_by_key(|(_, (_, regions))| *regions)?;
     let room = driver(cluster.engine).region_capacity(&spec, &pool_spec, regions)?;
-    let words = driver(cluster.engine).info().terms;
+    let terms = driver(cluster.engine).info().terms;
     (room < MIN_SPARE_REGIONS).then(|| {
         format!(
             "{} is low on memory for {what}s. {} {} {}, and its {} of memory may {}. A member at its memory limit \
@@ -63,10 +63,10 @@ fn note(input: &PlanInput<'_>, plan: &PlanDraft, model: &PoolModel<'_>) -> Optio
             model.address,
             host(address),
             if regions == now { "holds" } else { "will hold" },
-            replica_count(regions, words),
+            replica_count(regions, terms),
             pool.memory,
             if room == 0 { "not be enough for any more".to_owned() } else { format!("be enough for only {room} more") },
-            what = words.shard,
+            what = terms.shard,
         )
     })
 }

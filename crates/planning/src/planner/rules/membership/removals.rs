@@ -80,7 +80,7 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
     let id = |group: u32| held.groups.get(group as usize).copied().unwrap_or(-1);
     let saturate = |bytes: u128| u64::try_from(bytes).unwrap_or(u64::MAX);
     let (reason, help) = match failure {
-        EvacuationError::NoValidTarget { group, from, conflicts: bars } if bars.closed == 0 => (
+        EvacuationError::NoValidTarget { group, from, conflicts } if conflicts.closed == 0 => (
             format!(
                 "cannot move {} {} off {}, because every remaining member already holds a replica of it",
                 driver(engine).info().terms.id_prefix,
@@ -89,15 +89,15 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
             ),
             "keep more members",
         ),
-        EvacuationError::NoValidTarget { group, from, conflicts: bars } => (
+        EvacuationError::NoValidTarget { group, from, conflicts } => (
             format!(
                 "cannot move {} {} off {} (members that already hold a replica of it: {}, members that accept no \
                  replicas: {})",
                 driver(engine).info().terms.id_prefix,
                 id(*group),
                 regions.name(*from),
-                bars.holders,
-                bars.closed
+                conflicts.holders,
+                conflicts.closed
             ),
             "keep more members, or first recover the members that accept no replicas",
         ),
@@ -110,7 +110,7 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
             ),
             NO_SPACE_FIX,
         ),
-        EvacuationError::TargetsFull { group, from, bytes, max_free: most_room, .. } => (
+        EvacuationError::TargetsFull { group, from, bytes, max_free, .. } => (
             format!(
                 "not enough free space to drain the members: {} {} on {} needs {}, but no eligible member has room for \
                  more than {}",
@@ -118,7 +118,7 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
                 id(*group),
                 regions.name(*from),
                 size(*bytes),
-                size(*most_room)
+                size(*max_free)
             ),
             NO_SPACE_FIX,
         ),

@@ -44,7 +44,9 @@ pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
     }
     for (key, object) in &input.desired.objects {
         match input.observed.objects.get(key) {
-            None => drop(changes.insert(key.clone(), creation(input, &mut found, key, object))),
+            None => {
+                changes.insert(key.clone(), creation(input, &mut found, key, object));
+            }
             Some(_) if key.kind == Kind::Namespace => {}
             Some(live) if live.is_terminating() => found.block(
                 key,

@@ -154,15 +154,12 @@ fn field_reason(
 /// Returns the reason for a change to an annotation that records a rename.
 fn rename_reason(field: &FieldChange) -> Option<String> {
     let mentions = |name: &str| field.path.contains(&format!(".annotations[\"{name}\"]"));
-    let what = match () {
-        () if mentions(ANNOTATION_CURRENT_ADDRESS) => "it",
-        () if VolumeContent::ALL
-            .into_iter()
-            .any(|content| mentions(tier_address_annotation(content))) =>
-        {
-            "its tier"
-        }
-        () => return None,
+    let what = if mentions(ANNOTATION_CURRENT_ADDRESS) {
+        "it"
+    } else if VolumeContent::ALL.into_iter().map(tier_address_annotation).any(mentions) {
+        "its tier"
+    } else {
+        return None;
     };
     Some(match field.after.as_ref().and_then(Value::as_str) {
         Some(now) => format!("{what} was renamed to {now}"),

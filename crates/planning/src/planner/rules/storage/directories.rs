@@ -17,7 +17,7 @@ use crate::planner::input::PlanInput;
 pub fn check(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let mut index = DirectoryIndex::default();
-    existing_volumes(input).for_each(|offer| index.add(offer));
+    existing_volumes(input).for_each(|volume| index.add(volume));
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let new = input.desired.objects.iter().filter(|(key, _)| {
         key.kind == Kind::PersistentVolume && !input.observed.objects.contains_key(key)
@@ -68,12 +68,12 @@ struct DirectoryIndex<'a> {
 }
 
 impl<'a> DirectoryIndex<'a> {
-    fn add(&mut self, offer: DirectoryVolume<'a>) {
-        let nodes = &offer.directory.nodes;
+    fn add(&mut self, volume: DirectoryVolume<'a>) {
+        let nodes = &volume.directory.nodes;
         for node in nodes.iter().copied().map(Some).chain(nodes.is_empty().then_some(None)) {
             self.by_node.entry(node).or_default().push(self.all.len());
         }
-        self.all.push(offer);
+        self.all.push(volume);
     }
 
     /// Returns the first indexed volume whose directory overlaps `directory`. `directory` must specify its node.

@@ -41,25 +41,21 @@ pub fn report_leftover_volumes(input: &PlanInput<'_>) -> Findings {
         let is_running = ownership::pods_of_cluster(input, cluster).next().is_some();
         let cluster = input.stack.cluster_address(cluster);
         let Some(first) = volumes.first() else { continue };
-        let (it, its, one) = match volumes.len() {
+        let (the_volumes, their, one) = match volumes.len() {
             1 => ("the volume", "its", "the volume"),
             _ => ("the volumes", "their", "one of the volumes"),
         };
         let (cluster, volumes) = (cluster.name(), count(volumes.len(), "volume"));
-        found.note(match has_claim {
-            true if is_running => format!(
+        found.note(if has_claim && is_running { format!(
                 "An interrupted run set the reclaim policy of {volumes} in cluster `{cluster}` to Retain. The database \
-                 continues to use {it}, and `tsinfra destroy STACK` will still delete {it} and {its} data."
-            ),
-            true => format!(
+                 continues to use {the_volumes}, and `tsinfra destroy STACK` will still delete {the_volumes} and {their} data."
+            ) } else if has_claim { format!(
                 "An interrupted destroy set the reclaim policy of {volumes} in cluster `{cluster}` to Retain. This \
-                 plan reuses {it} with {its} data, and `tsinfra destroy STACK` will still delete {it}."
-            ),
-            false => format!(
+                 plan reuses {the_volumes} with {their} data, and `tsinfra destroy STACK` will still delete {the_volumes}."
+            ) } else { format!(
                 "An interrupted run left {volumes} in cluster `{cluster}` that no member uses. The next `tsinfra \
-                 destroy STACK` deletes {it} and {its} data. To keep {one}, run `tsinfra forget STACK {first}`."
-            ),
-        });
+                 destroy STACK` deletes {the_volumes} and {their} data. To keep {one}, run `tsinfra forget STACK {first}`."
+            ) });
     }
     found
 }

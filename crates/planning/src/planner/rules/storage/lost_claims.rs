@@ -40,20 +40,22 @@ pub fn missing_claim_refusal(member: &IncompleteMember, input: &PlanInput<'_>) -
     });
     let exists = input.observed.objects.contains_key(pod) || has_none;
     let can_replace = !exists || dead_member::may_be_lost(input, pod);
-    let alternative = match exists {
-        true if !dead_member::may_be_lost(input, pod) => format!(
+    let alternative = if !can_replace {
+        format!(
             "if the volume is lost, remove {} from the database manually (`tsinfra status` shows its ID). The next \
              apply starts the pod as a new, empty member",
             pod.name
-        ),
-        true => format!(
+        )
+    } else if exists {
+        format!(
             "if the volume is lost, add new volumes for the member to the stack and run `tsinfra replace STACK {}`",
             pod.name
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "if the missing volume is lost, delete {kept} as well, so that the member {}",
             empty_start_help(&pod.name)
-        ),
+        )
     };
     let refusal =
         RefusalDraft::new(reason, format!("{restore_help}. Alternatively, {alternative}"));

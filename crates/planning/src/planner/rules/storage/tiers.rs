@@ -155,20 +155,15 @@ fn shortage_refusal(supply: &TierVolumes<'_>, input: &PlanInput<'_>, tier: &Tier
         1 => "only 1 is available".to_owned(),
         free => format!("only {free} are available"),
     };
-    let (why, (help, consents)) = match supply.released.is_empty() {
-        true if !supply.on_down_nodes.is_empty() => {
-            let help = "recover the node, or add volumes to the tier".to_owned();
-            let why = format!("The node that hosts {} is down", join_keys(&supply.on_down_nodes));
-            (why, (help, Vec::new()))
-        }
-        true => {
-            let help = "add volumes to the tier".to_owned();
-            ("All other volumes in the tier are bound".to_owned(), (help, Vec::new()))
-        }
-        false => (
-            format!("Data from deleted PVCs remains on {}", join_keys(&supply.released)),
-            released_volumes::fix_with_consents(input, tier, &supply.released),
-        ),
+    let (why, (help, consents)) = if !supply.released.is_empty() {
+        let why = format!("Data from deleted PVCs remains on {}", join_keys(&supply.released));
+        (why, released_volumes::fix_with_consents(input, tier, &supply.released))
+    } else if !supply.on_down_nodes.is_empty() {
+        let why = format!("The node that hosts {} is down", join_keys(&supply.on_down_nodes));
+        (why, ("recover the node, or add volumes to the tier".to_owned(), Vec::new()))
+    } else {
+        let why = "All other volumes in the tier are bound".to_owned();
+        (why, ("add volumes to the tier".to_owned(), Vec::new()))
     };
     RefusalDraft::new(format!("{needed} a volume, but {free}. {why}"), help).with_consents(consents)
 }

@@ -55,11 +55,11 @@ pub fn steps(
             let step = change_database::step(input, cluster, pool, change, after)?;
             // The last step of a phase has the phase's id and its wait.
             let (id, until) = match (phase, member.filter(|_| Some(member) != members.last())) {
-                (Phase::Lower, Some(it)) => {
-                    (StepName::RollWalOn(cluster.name, host(it)), Until::Accepted)
+                (Phase::Lower, Some(member)) => {
+                    (StepName::RollWalOn(cluster.name, host(member)), Until::Accepted)
                 }
-                (Phase::Restore, Some(it)) => {
-                    (StepName::ResetWalOn(cluster.name, host(it)), Until::Accepted)
+                (Phase::Restore, Some(member)) => {
+                    (StepName::ResetWalOn(cluster.name, host(member)), Until::Accepted)
                 }
                 (Phase::Lower, None) => {
                     (StepName::RollWal(cluster.name), Until::Elapsed { seconds: LOWERED_SECONDS })

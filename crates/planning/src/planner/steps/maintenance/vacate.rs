@@ -50,15 +50,16 @@ pub fn recover(
         let unready = member.pod.filter(|pod| !pod.is_ready() && !pod.is_terminating());
         let is_starting = member.is_joining() || member.pod.is_none_or(LiveObject::is_terminating);
         match (resident(member), unready) {
-            (Some(it), _) if is_lost || it.is_pinned && !member.is_joining() => {
-                plan.findings.merge(relocation::refuse_down_resident(input, node, it, is_lost));
+            (Some(resident), _) if is_lost || resident.is_pinned && !member.is_joining() => {
+                plan.findings
+                    .merge(relocation::refuse_down_resident(input, node, resident, is_lost));
             }
-            (Some(it), Some(pod)) if !it.is_pinned => {
+            (Some(resident), Some(pod)) if !resident.is_pinned => {
                 let pods = [(&member.key, pod)];
                 after.extend(rolling_restart::restart_broken(
                     input,
                     plan,
-                    it.pool,
+                    resident.pool,
                     &pods,
                     BECAUSE,
                     BTreeSet::new(),

@@ -36,7 +36,7 @@ pub fn plan_moves(
     if holding.is_empty() || !cluster.engine.info().can_move_groups {
         return None;
     }
-    let Ok((outcome, apart)) = evacuate_with_widest_separation(&layout, TOLERANCE) else {
+    let Ok((outcome, separation)) = evacuate_with_widest_separation(&layout, TOLERANCE) else {
         plan.findings.note_for(
             pools.iter().map(|pool| &pool.stateful_set),
             format!(
@@ -47,12 +47,9 @@ pub fn plan_moves(
         return None;
     };
     let note_prefix = format!("Data cannot be moved off compute members ({}) yet", names(&holding));
-    let filling = PlannedMoves {
-        layout,
-        goal: PlacementGoal { separation: apart, tolerance: TOLERANCE },
-        outcome,
-    };
-    runnable_moves(input, plan, cluster, regions, departing, filling, &note_prefix)
+    let planned =
+        PlannedMoves { layout, goal: PlacementGoal { separation, tolerance: TOLERANCE }, outcome };
+    runnable_moves(input, plan, cluster, regions, departing, planned, &note_prefix)
 }
 
 fn names(members: &BTreeSet<&str>) -> String {

@@ -78,11 +78,11 @@ pub fn plan_moves(
         return None;
     }
     let colocations = SeparationLoss::from_moves(&layout, &outcome.moves);
-    let mut filling = PlannedMoves { layout, goal: wanted, outcome };
+    let mut planned = PlannedMoves { layout, goal: wanted, outcome };
     // Balance is no reason to give up separation, with or without consent.
-    filling.drop_groups(&colocations);
+    planned.drop_groups(&colocations);
     let note_prefix = "Data cannot be rebalanced yet";
-    runnable_moves(input, plan, cluster, regions, departing, filling, note_prefix)
+    runnable_moves(input, plan, cluster, regions, departing, planned, note_prefix)
 }
 
 /// Returns the replica moves that the database can run now, and adds waits for starting members. If no move can run, adds a note
@@ -93,15 +93,15 @@ pub fn runnable_moves(
     cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
-    mut filling: PlannedMoves,
+    mut planned: PlannedMoves,
     note_prefix: &str,
 ) -> Option<PlannedMoves> {
     let topology = cluster.topology?;
-    filling
+    planned
         .outcome
         .moves
         .retain(|replica_move| is_group_stable(topology, regions, replica_move.group));
-    if filling.outcome.moves.is_empty() {
+    if planned.outcome.moves.is_empty() {
         return None;
     }
     // A move from an interrupted apply will finish, and the layout already includes it.
@@ -109,7 +109,7 @@ pub fn runnable_moves(
     expected.busy.retain(|change| !cluster.engine.is_group_move(change));
     let storing = || cluster.storage_pools();
     let note_text = if departing.is_empty() {
-        move_blocker(plan, cluster.name, &expected, regions, &filling.layout, &filling.outcome)
+        move_blocker(plan, cluster.name, &expected, regions, &planned.layout, &planned.outcome)
             .map(|why| format!("{note_prefix}: {why}."))
     } else {
         Some(
@@ -135,14 +135,14 @@ pub fn runnable_moves(
         plan.findings.note_for(storing().map(|pool| &pool.stateful_set), note);
         return None;
     }
-    let colocations = filling.closer(regions.locations);
+    let colocations = planned.closer(regions.locations);
     let (is_allowed, found) =
         Colocation::new(cluster.name, &colocations, cause).allows(input, "Some moves are skipped");
     plan.findings.merge(found);
     if !is_allowed {
-        filling.drop_groups(&colocations);
+        planned.drop_groups(&colocations);
     }
-    (!filling.outcome.moves.is_empty()).then_some(filling)
+    (!planned.outcome.moves.is_empty()).then_some(planned)
 }
 
 /// True if a region group has a leader and no running move, so that the locations of its replicas are known.
@@ -151,7 +151,24 @@ pub fn is_group_stable(topology: &Topology, regions: &RegionContext<'_>, group: 
     topology.groups.is_empty() || id.is_none_or(|id| topology.groups.contains_key(id))
 }
 
-/// Returns why replica moves are blocked: the database cannot run them now, or they would be invalid by the time they run.
+/// Why the database cannot run replica moves now, or why they would be invalid when they run.
+#[derive(Debug, thiserror::Error)]
+pub enum MoveBlocker {
+    #[error(
+        "the database is still running `{operation}`. Plan again after that operation finishes"
+    )]
+    Busy { operation: String },
+    #[error("{pod} is {status}. Plan again after the member has recovered")]
+    MemberDown { pod: String, status: String },
+    #[error("the replica count of database `{database}` must change first")]
+    ReplicaCount { database: String },
+    #[error(
+        "{pod} would hold {count} replicas, which exceeds its limit of {limit}. Raise the limit, \
+         or plan again after all members have joined"
+    )]
+    OverLimit { pod: String, count: u64, limit: u64 },
+}
+
 pub fn move_blocker(
     plan: &PlanDraft,
     name: &str,
@@ -159,20 +176,18 @@ pub fn move_blocker(
     regions: &RegionContext<'_>,
     layout: &Layout,
     outcome: &PlacementOutcome,
-) -> Option<String> {
+) -> Option<MoveBlocker> {
     if let Some(change) = topology.busy.first() {
-        return Some(format!(
-            "the database is still running `{change}`. Plan again after that operation finishes"
-        ));
+        return Some(MoveBlocker::Busy { operation: change.clone() });
     }
     let replica_map = regions.replica_map;
     let mut members = replica_map.members.iter().zip(layout.members());
     if let Some((address, _)) = members.find(|(_, member)| member.move_role == MoveRole::Frozen) {
         let status = topology.members.get(address).map_or("down", |member| &member.status);
-        return Some(format!(
-            "{} is {status}. Plan again after the member has recovered",
-            host(address)
-        ));
+        return Some(MoveBlocker::MemberDown {
+            pod: host(address).to_owned(),
+            status: status.to_owned(),
+        });
     }
     let altered = plan.steps.about([name]).into_iter().find_map(|(_, step)| match &step.until {
         Until::Database {
@@ -185,7 +200,7 @@ pub fn move_blocker(
         _ => None,
     });
     if let Some(database) = altered {
-        return Some(format!("the replica count of database `{database}` must change first"));
+        return Some(MoveBlocker::ReplicaCount { database: database.clone() });
     }
     // Assume that a new member has the lowest limit of the others, until it joins and reports its own.
     let limit = |address: &String| topology.members.get(address)?.regions_max;
@@ -199,11 +214,7 @@ pub fn move_blocker(
     counts.into_iter().find_map(|(index, count)| {
         let address = regions.address(index)?;
         let limit = limit(address).or(default_limit).filter(|limit| count > *limit)?;
-        Some(format!(
-            "{} would hold {count} replicas, which exceeds its limit of {limit}. Raise the limit, or plan again after \
-             all members have joined",
-            host(address)
-        ))
+        Some(MoveBlocker::OverLimit { pod: host(address).to_owned(), count, limit })
     })
 }
 
@@ -214,18 +225,18 @@ pub fn steps(
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
-    filling: &PlannedMoves,
+    planned: &PlannedMoves,
     moving: &MoveSummary,
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    let (layout, all) = (&filling.layout, &filling.outcome.moves);
+    let (layout, all) = (&planned.layout, &planned.outcome.moves);
     let mut queues = MoveQueues::new(after, cluster.engine.info().max_concurrent_moves);
     let round = |indexes: &Vec<usize>| indexes.iter().map(|index| moving.moves[*index].round).min();
     let is_checked =
         |domain| !input.has_consent(consent_address(input.stack, cluster.name, domain));
     let nodes = is_checked(FailureDomain::Host);
     let zones = is_checked(FailureDomain::Zone) && Separation::widest(layout) == Separation::Zones;
-    let mut groups = filling.by_group();
+    let mut groups = planned.by_group();
     groups.sort_by_key(round);
     for indexes in groups {
         let group = all[indexes[0]].group;

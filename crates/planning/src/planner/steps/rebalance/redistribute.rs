@@ -1,6 +1,7 @@
 //! Plans region moves and reports their impact during scale-out and scale-in.
 
 use crate::planner::model::cluster::ClusterModel;
+use crate::planner::steps::scale_in::empty_members::EmptyingError;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
@@ -163,9 +164,9 @@ fn fill(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, context: &RegionContex
     let is_split = split_regions::steps(input, plan, cluster, context, departing);
     let group_counts = raise_group_counts::steps(input, plan, cluster, context, departing);
     let context = RegionContext { future_groups: &group_counts, ..*context };
-    let filling = if is_split { None } else { due_moves(plan, cluster, &context, departing) };
-    if let Some(filling) = filling {
-        let impact = add_moves(plan, cluster, &context, &filling, summarize(&context, &filling));
+    let planned = if is_split { None } else { due_moves(plan, cluster, &context, departing) };
+    if let Some(planned) = planned {
+        let impact = add_moves(plan, cluster, &context, &planned, summarize(&context, &planned));
         plan.impacts.push(impact);
     } else if is_filled_later(cluster, &context) {
         plan.impacts.push(regions::base_impact(&context, departing));
@@ -214,16 +215,16 @@ fn drain(
             plan.findings.merge(removals::refuse_no_target(&context, error));
         }
     };
-    let (impact, filling) = evacuation.result.inspect_err(refuse).ok()?;
+    let (impact, planned) = evacuation.result.inspect_err(refuse).ok()?;
     let drained =
-        match filling.as_ref().zip(impact.moving.as_ref()).filter(|_| context.chooses_targets) {
-            Some((filling, moving)) => {
-                empty_members::steps(input, plan, cluster, &context, filling, moving)
+        match planned.as_ref().zip(impact.moving.as_ref()).filter(|_| context.chooses_targets) {
+            Some((planned, moving)) => {
+                empty_members::steps(input, plan, cluster, &context, planned, moving)
             }
-            None => Err("the database does not support choosing target members".to_owned()),
+            None => Err(EmptyingError::Unsupported),
         };
     if let Err(why) = &drained {
-        check_removals::check_with_placement(plan, cluster, &context, why);
+        check_removals::check_with_placement(plan, cluster, &context, &why.to_string());
     }
     let waits = drained.is_err() && !retired_pools::awaited_pods(input, cluster).is_empty();
     plan.impacts.push(if waits {

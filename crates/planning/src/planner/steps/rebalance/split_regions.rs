@@ -46,10 +46,14 @@ pub fn steps(
     }
     // TDengine drops a replica, splits the vgroup, and then chooses dnodes for the missing replicas of both halves.
     let placed = context.layout();
-    let mut closer = SeparationLoss::from_new_placement(&placed, &groups);
+    let mut colocations = SeparationLoss::from_new_placement(&placed, &groups);
     let all = groups.iter().copied().collect();
-    context.locations.unknown.iter().for_each(|domain| closer.add_unknown(&placed, *domain, &all));
-    let (is_allowed, found) = Colocation::new(cluster.name, &closer, ColocationCause::Split)
+    context
+        .locations
+        .unknown
+        .iter()
+        .for_each(|domain| colocations.add_unknown(&placed, *domain, &all));
+    let (is_allowed, found) = Colocation::new(cluster.name, &colocations, ColocationCause::Split)
         .allows(input, "Splits are skipped");
     plan.findings.merge(found);
     if !is_allowed {

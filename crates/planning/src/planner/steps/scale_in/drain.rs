@@ -162,8 +162,8 @@ pub fn drain(
     let is_emptied = is_emptied && removal.is_some() && *regions > 0;
     let (action, expects, heading) = match removal {
         Some(Removal { statement, forced, .. }) => {
-            let words = shrinking.cluster.engine.info().terms;
-            let (holds, text) = (wording::replica_count(*regions, words), &statement.text);
+            let terms = shrinking.cluster.engine.info().terms;
+            let (holds, text) = (wording::replica_count(*regions, terms), &statement.text);
             is_loss = forced.as_ref().is_some_and(ForcedRemoval::is_data_loss);
             let heading = match (down_status, forced) {
                 (Some(_), Some(forced)) => {

@@ -3,6 +3,7 @@
 
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::pool::PoolModel;
+use crate::planner::steps::rebalance::move_regions::MoveBlocker;
 use std::collections::BTreeSet;
 
 use db_engine::engine::{MemberState, host};
@@ -21,49 +22,69 @@ use crate::planner::steps::rebalance::move_regions::{
 };
 use crate::planner::steps::waits;
 
+/// Why tsinfra cannot move the replicas off departing members now, as a clause.
+#[derive(Debug, thiserror::Error)]
+pub enum EmptyingError {
+    #[error("the database does not support choosing target members")]
+    Unsupported,
+    #[error("the database does not respond")]
+    Unresponsive,
+    #[error("the plan does not drain any member")]
+    NothingDrained,
+    #[error(transparent)]
+    Blocked(#[from] MoveBlocker),
+    #[error("{pod} is {status}")]
+    MemberDown { pod: String, status: String },
+    #[error(
+        "a replica is still moving, or its group has no leader; both usually end without \
+         intervention"
+    )]
+    GroupUnstable,
+}
+
 /// Adds a step for each replica that moves off a departing member, and returns the last steps.
 ///
 /// # Errors
-/// Why the replicas cannot be moved now, as a clause. The database then empties the members itself when it removes them.
+/// Fails if the replicas cannot move now. The database then empties the members itself when it removes them.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
-    filling: &PlannedMoves,
+    planned: &PlannedMoves,
     moving: &MoveSummary,
-) -> Result<BTreeSet<StepId>, String> {
+) -> Result<BTreeSet<StepId>, EmptyingError> {
     let has_statement = !removal_statements(plan, cluster.name).is_empty();
-    check(plan, regions, filling, has_statement, is_idle_first(input, plan, cluster.name))?;
+    check(plan, regions, planned, has_statement, is_idle_first(input, plan, cluster.name))?;
     let cause = ColocationCause::for_moves(regions.locations);
-    let closer = filling.closer(regions.locations);
+    let closer = planned.closer(regions.locations);
     plan.findings.merge(Colocation::new(cluster.name, &closer, cause).require_consent(input));
     // The targets must be running, and the database must be idle.
     let stays = |pool: &&PoolModel<'_>| !members::shrinks(input, pool);
     let joined = cluster.pools.iter().filter(stays).flat_map(|pool| waits::join_steps(pool));
     let mut after = waits_before_removals(plan, cluster.name);
     after.extend(joined.chain(waits::last_statements(plan, cluster.name)));
-    Ok(move_regions::steps(input, plan, cluster, regions, filling, moving, after))
+    Ok(move_regions::steps(input, plan, cluster, regions, planned, moving, after))
 }
 
 /// Checks whether tsinfra can move the replicas off the members that the plan removes.
 ///
 /// # Errors
-/// Why the replicas cannot be moved now, as a clause.
+/// Fails if the replicas cannot move now.
 pub fn check(
     plan: &PlanDraft,
     regions: &RegionContext<'_>,
-    filling: &PlannedMoves,
+    planned: &PlannedMoves,
     has_removal: bool,
     is_idle_first: bool,
-) -> Result<(), String> {
+) -> Result<(), EmptyingError> {
     let name = regions.cluster;
     let Some(topology) = regions.input.observed.topology(name) else {
-        return Err("the database does not respond".to_owned());
+        return Err(EmptyingError::Unresponsive);
     };
-    let PlannedMoves { layout, outcome, .. } = filling;
+    let PlannedMoves { layout, outcome, .. } = planned;
     if outcome.moves.is_empty() || !has_removal {
-        return Err("the plan does not drain any member".to_owned());
+        return Err(EmptyingError::NothingDrained);
     }
     let mut expected = topology.clone();
     if is_idle_first {
@@ -75,14 +96,17 @@ pub fn check(
     if let Some((address, member)) =
         topology.members.iter().find(|(_, member)| is_down(member.state))
     {
-        return Err(format!("{} is {}", host(address), member.status));
+        return Err(EmptyingError::MemberDown {
+            pod: host(address).to_owned(),
+            status: member.status.clone(),
+        });
     }
     if outcome
         .moves
         .iter()
         .any(|replica_move| !is_group_stable(topology, regions, replica_move.group))
     {
-        return Err("a replica is still moving, or its group has no leader; both usually end without intervention".to_owned());
+        return Err(EmptyingError::GroupUnstable);
     }
     Ok(())
 }

@@ -79,7 +79,9 @@ fn remove_leftover_member(
     let pod = shrinking.pod(ordinal);
     let mut stopped = BTreeSet::new();
     match input.observed.objects.get(&pod) {
-        Some(live) if live.is_terminating() => drop(stopped.insert(wait_for_stop(plan, &pod))),
+        Some(live) if live.is_terminating() => {
+            stopped.insert(wait_for_stop(plan, &pod));
+        }
         Some(_) => return None,
         None => {}
     }

@@ -71,7 +71,9 @@ fn releasing_steps<'a>(
             Some(live) => classes_of(user, live).for_each(|class| {
                 by_class.entry(class).or_default().insert(id.clone());
             }),
-            None if user.kind == Kind::StatefulSet => drop(unknown_class.insert(id.clone())),
+            None if user.kind == Kind::StatefulSet => {
+                unknown_class.insert(id.clone());
+            }
             None => {}
         }
     }

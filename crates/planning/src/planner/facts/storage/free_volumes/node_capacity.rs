@@ -89,8 +89,12 @@ impl<'a> NodeCapacity<'a> {
         let (mut unschedulable, mut accepted) = (BTreeMap::new(), BTreeMap::new());
         for (node, slots) in &stock.slots {
             match available::why_unschedulable(input, pool.declared, node) {
-                Some(why) => drop(unschedulable.insert(node.clone(), why)),
-                None => drop(accepted.insert(node.clone(), *slots)),
+                Some(why) => {
+                    unschedulable.insert(node.clone(), why);
+                }
+                None => {
+                    accepted.insert(node.clone(), *slots);
+                }
             }
         }
         if let Some(spread) = PoolSpread::for_pool(input, pool) {

@@ -45,7 +45,10 @@ impl<'a> TierVolumes<'a> {
                         released.push(key);
                     }
                     Some(claim) if dead_member::is_volume_discarded(input, &claim) => {}
-                    claim => drop(claim.map(|claim| needed.remove(&claim))),
+                    Some(claim) => {
+                        needed.remove(&claim);
+                    }
+                    None => {}
                 },
                 Some((_, "Released" | "Failed")) => released.push(key),
                 // `rules::directories` reports missing nodes for volumes that do not exist yet.
