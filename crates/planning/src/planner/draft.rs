@@ -1,6 +1,8 @@
 //! The plan under construction: its steps, refusals and notes so far.
 
 use std::collections::{BTreeMap, BTreeSet};
+use tsinfra_model::plan::Change;
+use tsinfra_model::plan::ChangeOperation;
 
 use db_engine::database_change::DatabaseCondition;
 use tsinfra_model::inventory::Inventory;
@@ -81,6 +83,18 @@ impl PlanDraft {
         let added = add(self);
         self.repair = outer;
         added
+    }
+
+    /// Records a change that shows no fields.
+    pub fn record(
+        &mut self,
+        key: &ObjectKey,
+        operation: ChangeOperation,
+        reason: &str,
+        summary: String,
+    ) {
+        let change = Change { operation, reason: reason.to_owned(), summary, fields: Vec::new() };
+        self.changes.insert(key.clone(), change);
     }
 
     pub fn add_step(&mut self, id: impl Into<StepId>, mut step: Step) -> StepId {

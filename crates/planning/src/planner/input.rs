@@ -1,6 +1,8 @@
 //! The planner's input.
 
 use std::collections::{BTreeMap, BTreeSet};
+use tsinfra_model::inventory::ClusterState;
+use tsinfra_model::inventory::InventoryItem;
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
@@ -35,7 +37,7 @@ pub struct PlanInput<'a> {
     pub moved: &'a MovedGroups,
 }
 
-impl PlanInput<'_> {
+impl<'a> PlanInput<'a> {
     pub fn purpose(&self) -> PlanPurpose {
         self.operation.purpose()
     }
@@ -47,6 +49,16 @@ impl PlanInput<'_> {
         let mut pods: BTreeSet<ObjectKey> = consented.filter(|key| key.kind == Kind::Pod).collect();
         pods.extend(self.operation.replaced_pod().cloned());
         pods
+    }
+
+    /// A cluster's entry in the state, even if the stack no longer declares the cluster.
+    pub fn cluster_state(&self, name: &str) -> Option<&'a ClusterState> {
+        self.observed.inventory.as_ref()?.clusters.get(name)
+    }
+
+    /// An object's entry in the state.
+    pub fn state_item(&self, key: &ObjectKey) -> Option<&'a InventoryItem> {
+        self.observed.inventory.as_ref()?.items.get(key)
     }
 
     /// True if the user passed `--consent` with this address.

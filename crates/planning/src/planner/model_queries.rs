@@ -2,6 +2,7 @@
 
 use db_engine::drivers::driver;
 use db_engine::engine::Engine;
+use std::collections::BTreeSet;
 use tsinfra_model::k8s::object::ObjectKey;
 
 use super::model::Model;
@@ -29,6 +30,12 @@ impl<'a> ClusterModel<'a> {
 }
 
 impl PoolModel<'_> {
+    /// The addresses of the members whose ordinal is at least `first`.
+    pub fn addresses_from(&self, first: i64) -> BTreeSet<String> {
+        let members = self.members.iter().filter(|member| i64::from(member.ordinal) >= first);
+        members.map(|member| member.address.clone()).collect()
+    }
+
     pub fn engine(&self) -> &'static dyn Engine {
         driver(self.cluster.engine)
     }

@@ -4,6 +4,7 @@
 mod maintenance;
 pub mod operation;
 
+use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::model::pool::PoolModel;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +23,6 @@ use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore
 use crate::planner::facts::databases::versions::{ALL_POOLS, needs_full_restart};
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::{bootstrap, members, orphans, quorum, retired_pools};
-use crate::planner::facts::objects::differences::restarts_members;
 use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
@@ -347,9 +347,10 @@ fn change_pools(
                 && has_operation(plan, pool, ChangeOperation::Create);
             !(is_later && are_peers(cluster, pool, other) || is_needed_first)
         });
-        let restarts_pods = plan.changes.get(&pool.stateful_set).is_some_and(|change| {
-            change.fields.iter().any(|field| restarts_members(input, &pool.stateful_set, field))
-        });
+        let restarts_pods = plan
+            .changes
+            .get(&pool.stateful_set)
+            .is_some_and(|change| any_restarts_members(input, &pool.stateful_set, &change.fields));
         let awaited = recovering.iter().filter(|other| {
             let must_wait = lacks_members(other) && !members::is_rolled_out(input, pool);
             (restarts || is_recreated && restarts_pods || must_wait)

@@ -1,6 +1,7 @@
 //! Decides whether each pool is scaled in, started, updated or recovered, and adds the steps that create and update objects.
 
 use super::stateful_set::Completion;
+use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
@@ -15,7 +16,6 @@ use crate::planner::draft::{PlanDraft, after_namespace, after_reconcile, create_
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::{durations, members, orphans, quorum};
-use crate::planner::facts::objects::differences::restarts_members;
 use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::rollout;
@@ -84,7 +84,7 @@ impl<'a> PoolOperation<'a> {
             return Self::PartialStart(change);
         }
         // An earlier restart may be unfinished even if this change restarts nothing.
-        let restarts = change.fields.iter().any(|field| restarts_members(input, set, field));
+        let restarts = any_restarts_members(input, set, &change.fields);
         let because = restarts.then(|| change.reason.clone());
         Self::Apply(change, RollingRestart::find(input, cluster, pool, because))
     }
@@ -205,7 +205,7 @@ fn add_change_step(
         _ => return None,
     };
     let restarts = change.operation == ChangeOperation::Update
-        && change.fields.iter().any(|field| restarts_members(input, key, field));
+        && any_restarts_members(input, key, &change.fields);
     let risk = match (restarts, object.exposes) {
         _ if restarts_follow => Risk::None,
         (true, _) => Risk::Restarts,

@@ -87,7 +87,7 @@ fn was_applied(input: &PlanInput<'_>, plan: &PlanDraft, key: &ObjectKey) -> bool
         Kind::Secret => false,
         kind => kind.info().phase == KindPhase::Support,
     };
-    let item = input.observed.inventory.as_ref().and_then(|state| state.items.get(key));
+    let item = input.state_item(key);
     is_restorable
         && item.zip(input.desired.objects.get(key)).is_some_and(|(item, object)| {
             item.is_expected() && item.is_last_applied(&object.manifest)

@@ -68,18 +68,22 @@ pub fn wait_idle(
     let Some(why) = topology.busy_reason().filter(|_| topology.blocked_removals.is_empty()) else {
         return after;
     };
-    let title = format!(
-        "wait for cluster `{}` to finish pending operations and sync its replicas",
-        cluster.address.name()
-    );
-    let until = Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
-    let timeout_seconds = timeout_seconds.max(IDLE_TIMEOUT_SECONDS);
-    [plan.add_idle_wait(
-        cluster.name,
-        pool,
-        Step::waiting(title, why, after, until, timeout_seconds),
-    )]
-    .into()
+    let step = sync_step(cluster, &why, after);
+    let timeout_seconds = timeout_seconds.max(step.timeout_seconds);
+    [plan.add_idle_wait(cluster.name, pool, Step { timeout_seconds, ..step })].into()
+}
+
+/// The condition that a cluster's database has no operation in progress, and no lagging replica.
+pub fn until_idle(cluster: &ClusterModel<'_>) -> Until {
+    Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle }
+}
+
+/// The step that waits for [`until_idle`].
+pub fn sync_step(cluster: &ClusterModel<'_>, because: &str, after: BTreeSet<StepId>) -> Step {
+    let name = cluster.address.name();
+    let title =
+        format!("wait for cluster `{name}` to finish pending operations and sync its replicas");
+    Step::waiting(title, because, after, until_idle(cluster), IDLE_TIMEOUT_SECONDS)
 }
 
 pub fn idle_waits(plan: &PlanDraft, name: &str) -> BTreeSet<StepId> {

@@ -8,6 +8,7 @@ pub mod partial;
 pub mod after_migrations;
 pub mod separation;
 pub mod shares;
+use crate::planner::facts::membership::members::pool_bytes;
 use crate::planner::model::cluster::ClusterModel;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -39,7 +40,6 @@ use crate::planner::facts::databases::regions::moves::{
 };
 use crate::planner::facts::databases::regions::shares::{PlannedMoves, balance_goal};
 use crate::planner::facts::membership::{residents, retired_pools};
-use crate::planner::facts::storage::expansion;
 use crate::planner::input::PlanInput;
 
 /// How far a member's data may deviate from its fair share and still count as balanced, in thousandths.
@@ -129,13 +129,10 @@ fn membership_changes(
         || cluster.desired.pools.iter().chain(&retired).filter(|pool| pool.role.stores_data());
     let wanted: BTreeSet<&String> = pools().flat_map(|pool| &pool.addresses).collect();
     let listed: BTreeSet<&String> = replica_map.members.iter().collect();
-    let size = |pool: &DesiredPool| {
-        let set = input.desired.objects.get(&pool.stateful_set);
-        set.map_or(0, |set| expansion::data_bytes(input, &set.manifest))
-    };
+
     let joins = |pool: &DesiredPool| {
         let new = pool.addresses.iter().filter(|address| !listed.contains(address)).cloned();
-        new.zip(std::iter::repeat(size(pool))).collect::<Vec<NewMember>>()
+        new.zip(std::iter::repeat(pool_bytes(input, pool))).collect::<Vec<NewMember>>()
     };
     let mut joining: Vec<NewMember> = pools().flat_map(joins).collect();
     joining.sort_by_key(|(address, _)| names::ordinal_of(address));
@@ -270,12 +267,6 @@ pub fn impact(
 
 pub fn count(number: usize) -> u64 {
     u64::try_from(number).unwrap_or(u64::MAX)
-}
-
-/// True if a cluster's engine lets tsinfra choose which members receive the replicas of leaving members.
-pub fn can_choose_targets(input: &PlanInput<'_>, name: &str) -> bool {
-    let declared = input.stack.clusters.get(name);
-    declared.is_some_and(|cluster| driver(cluster.engine).info().can_move_groups)
 }
 
 /// Returns the replica layout after running migrations finish, the joining members, and the indexes of the leaving

@@ -53,7 +53,7 @@ fn holds_needed_data(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
 
 /// True if deleting a cluster deleted only some members' data. The remaining data is not a database and need not be restored.
 pub fn is_partly_deleted(input: &PlanInput<'_>, cluster: &str) -> bool {
-    let cluster_state = input.observed.inventory.as_ref().and_then(|all| all.clusters.get(cluster));
+    let cluster_state = input.cluster_state(cluster);
     cluster_state.is_some_and(|cluster_state| !cluster_state.deleted_members.is_empty())
 }
 

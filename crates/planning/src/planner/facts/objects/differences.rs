@@ -196,6 +196,14 @@ pub fn restarts_members(input: &PlanInput<'_>, key: &ObjectKey, field: &FieldCha
     is_in_template(key, field) && !input.observed.objects.get(key).is_some_and(defers)
 }
 
+pub fn any_restarts_members(
+    input: &PlanInput<'_>,
+    key: &ObjectKey,
+    fields: &[FieldChange],
+) -> bool {
+    fields.iter().any(|field| restarts_members(input, key, field))
+}
+
 pub fn is_in_template(key: &ObjectKey, field: &FieldChange) -> bool {
     key.kind == Kind::StatefulSet && field.path.starts_with(".spec.template")
 }

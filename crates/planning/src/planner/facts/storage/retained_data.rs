@@ -73,7 +73,7 @@ pub fn previous_volume<'a>(input: &PlanInput<'a>, claim: &ObjectKey) -> Option<&
     let was_bound = |live: &LiveObject| live.as_volume().claim_uid().is_some();
     let volumes = input.observed.objects.volumes_for(claim).filter(|(_, live)| was_bound(live));
     // An earlier PVC with this name, from a replaced member, may also have left a volume.
-    let known = input.observed.inventory.as_ref().and_then(|inventory| inventory.items.get(claim));
+    let known = input.state_item(claim);
     let known = known.map(|item| item.uid.as_str());
     let last = volumes.min_by_key(|(_, live)| live.as_volume().claim_uid() != known);
     last.map(|(volume, _)| volume)

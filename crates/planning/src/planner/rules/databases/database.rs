@@ -1,5 +1,6 @@
 //! Defers database changes that cannot be made now, and warns about a database's configuration.
 
+use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::findings::Checked;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::rules::databases::secret_settings;
@@ -18,7 +19,6 @@ use tsinfra_model::wording::summarize_names;
 use crate::desired::{DesiredPool, members};
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::members::{future_member, with_future_members};
-use crate::planner::facts::objects::differences::restarts_members;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::{self};
 use crate::planner::findings::{Changes, Findings};
@@ -90,9 +90,8 @@ pub fn defer_unsafe_changes(
 /// Whether this plan or an unfinished rollout restarts a pool's members.
 fn is_restarting(input: &PlanInput<'_>, planned: &Changes, pool: &DesiredPool) -> bool {
     let change = planned.get(&pool.stateful_set);
-    change.is_some_and(|change| {
-        change.fields.iter().any(|field| restarts_members(input, &pool.stateful_set, field))
-    }) || crate::planner::facts::membership::members::is_rolling(input, pool)
+    change.is_some_and(|change| any_restarts_members(input, &pool.stateful_set, &change.fields))
+        || crate::planner::facts::membership::members::is_rolling(input, pool)
 }
 
 /// Predicts a database's topology once all members have joined, starting from the current or a newly bootstrapped topology.

@@ -1,5 +1,6 @@
 //! Checks for unusable credentials, default passwords and unprotected databases.
 
+use crate::planner::facts::objects::differences::any_restarts_members;
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
 use db_engine::engine::Login;
@@ -12,7 +13,6 @@ use tsinfra_model::stack::{Cluster, ExposeKind, Stack};
 
 use crate::desired::certificates;
 use crate::desired::members::password;
-use crate::planner::facts::objects::differences::restarts_members;
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
@@ -146,9 +146,7 @@ pub fn warn_cached_login(input: &PlanInput<'_>, changes: &Changes) -> Findings {
                 .unwrap_or(cache.default_seconds)
         };
         let restarts = |set: &ObjectKey| {
-            changes.get(set).is_some_and(|change| {
-                change.fields.iter().any(|field| restarts_members(input, set, field))
-            })
+            changes.get(set).is_some_and(|change| any_restarts_members(input, set, &change.fields))
         };
         let serving = cluster
             .pools

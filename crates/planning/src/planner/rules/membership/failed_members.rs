@@ -1,6 +1,7 @@
 //! Refusals and advice for members whose Kubernetes node has failed.
 
 use crate::planner::facts::membership::dead_member::lost_members;
+use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::model::cluster::ClusterModel;
 use db_engine::engine::host;
 use std::collections::BTreeMap;
@@ -22,7 +23,6 @@ use crate::planner::facts::membership::dead_member::{
     DeadMember, ReplacementStatus, is_skipped_by_scale_out,
 };
 use crate::planner::facts::membership::seed;
-use crate::planner::facts::objects::differences::restarts_members;
 use crate::planner::facts::objects::nodes::{
     PodNodeState, has_node_local_volumes, is_lost_with_node, node_state, {self},
 };
@@ -173,10 +173,7 @@ pub fn refuse_concurrent_changes(
     let is_disruptive = |pool: &&PoolModel<'_>| {
         changes.get(&pool.stateful_set).is_some_and(|change| {
             change.operation == ChangeOperation::Replace
-                || change
-                    .fields
-                    .iter()
-                    .any(|field| restarts_members(input, &pool.stateful_set, field))
+                || any_restarts_members(input, &pool.stateful_set, &change.fields)
         })
     };
     if let Some(pool) = lost.cluster.pools.iter().find(is_disruptive) {

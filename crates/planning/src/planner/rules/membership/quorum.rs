@@ -74,7 +74,7 @@ pub fn refuse_unsafe_restart(
     fields: &[FieldChange],
 ) -> Findings {
     let mut found = Findings::default();
-    let restarts = fields.iter().any(|field| differences::restarts_members(input, key, field));
+    let restarts = differences::any_restarts_members(input, key, fields);
     let cluster = live.label(LABEL_CLUSTER).unwrap_or_default();
     let (true, Some(desired)) = (restarts, input.model.cluster(cluster)) else {
         return found;

@@ -1,6 +1,6 @@
 //! Refusals and warnings for members that cannot be removed, or not yet.
 
-use crate::planner::facts::objects::differences::restarts_members;
+use crate::planner::facts::objects::differences::any_restarts_members;
 use db_engine::cluster::Role;
 use db_engine::drivers::{driver, terms_for_member};
 use db_engine::placement::evacuate::EvacuationError;
@@ -53,20 +53,15 @@ pub fn is_refused(earlier: &Findings, regions: &RegionContext<'_>) -> bool {
         .any(|refusal| refusal.rule == Rule::ScaleIn && refusal.address.starts_with(&pools))
 }
 
-pub fn warn_unknown_placement(input: &PlanInput<'_>, cluster: &str, why: &str) -> Findings {
+pub fn warn_unknown_placement(cluster: &ClusterModel<'_>, why: &str) -> Findings {
     let mut found = Findings::default();
-    let Some(topology) = input.observed.topology(cluster) else {
+    let Some(topology) = cluster.topology else {
         return found;
     };
     if let Some(holder) = topology.members.values().find(|member| member.regions > 0) {
-        let pools =
-            input.desired.clusters.get(cluster).into_iter().flat_map(|cluster| &cluster.pools);
-        let storage_pools: Vec<&DesiredPool> =
-            pools.filter(|pool| pool.role.stores_data()).collect();
-        let (cluster, held) =
-            (input.stack.cluster_address(cluster), terms_for_member(&holder.kind).shard);
-        found.note_for(storage_pools.iter().map(|pool| &pool.stateful_set), format!(
-            "The database did not report the placement of the {held}s in {cluster} ({why}). tsinfra cannot show how \
+        let (address, held) = (&cluster.address, terms_for_member(&holder.kind).shard);
+        found.note_for(cluster.storage_pools().map(|pool| &pool.stateful_set), format!(
+            "The database did not report the placement of the {held}s in {address} ({why}). tsinfra cannot show how \
              this plan affects them, or check that the remaining members have enough space."
         ));
     }
@@ -234,8 +229,7 @@ pub fn refuse_other_changes(
     change: &Change,
 ) -> Findings {
     let (mut found, name, pool) = (Findings::default(), shrinking.cluster.name, shrinking.desired);
-    let restart =
-        change.fields.iter().any(|field| restarts_members(input, &pool.stateful_set, field));
+    let restart = any_restarts_members(input, &pool.stateful_set, &change.fields);
     if restart || change.operation != ChangeOperation::Update {
         let other_change =
             if restart { "restart the remaining members" } else { "re-create the StatefulSet" };

@@ -1,5 +1,6 @@
 //! Compares each desired object with the live object, and returns a change or a refusal.
 
+use crate::planner::facts::objects::differences::any_restarts_members;
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::observed::LiveObject;
@@ -256,7 +257,7 @@ fn defer_during_replacement(
     key: &ObjectKey,
     fields: &[FieldChange],
 ) -> bool {
-    let is_disruptive = fields.iter().any(|field| restarts_members(input, key, field))
+    let is_disruptive = any_restarts_members(input, key, fields)
         || recreation::is_required(key, fields)
             && expansion::size_change(key, fields) == SizeChange::Unchanged;
     let changes_replicas = fields.iter().any(|field| field.path == ".spec.replicas");

@@ -62,8 +62,7 @@ fn field_drift(
     kind: Option<DriftKind>,
 ) -> Option<Drift> {
     let manifest = &input.desired.objects.get(key)?.manifest;
-    let item: Option<&InventoryItem> =
-        input.observed.inventory.as_ref().and_then(|inventory| inventory.items.get(key));
+    let item: Option<&InventoryItem> = input.state_item(key);
     // A restore from a backup also replaces objects, and the stack may have changed since.
     let as_applied = kind == Some(DriftKind::Replaced)
         && item.is_none_or(|item| item.applied.is_empty())

@@ -31,13 +31,7 @@ pub fn warn_second_cluster(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
             summarize_names(&names),
             cluster.address
         );
-        let pools = input
-            .desired
-            .clusters
-            .get(&cluster.declared.name)
-            .into_iter()
-            .flat_map(|cluster| &cluster.pools);
-        found.note_for(pools.map(|pool| &pool.stateful_set), warning);
+        found.note_for(cluster.sets(), warning);
     }
     found
 }

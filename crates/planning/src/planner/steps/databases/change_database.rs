@@ -39,9 +39,7 @@ pub fn steps(
     mut after: BTreeSet<StepId>,
 ) {
     let Some(pool) = cluster.seed_pool() else { return };
-    let seeds: Vec<String> = (0..pool.replicas())
-        .map(|ordinal| members::address(input.stack, &pool.stateful_set.name, ordinal))
-        .collect();
+    let seeds: Vec<String> = pool.members.iter().map(|member| member.address.clone()).collect();
     let Some(topology) = database::expected_topology(input, &plan.changes, cluster, &seeds) else {
         return plan.findings.merge(database::report_unreachable(input, cluster.declared));
     };

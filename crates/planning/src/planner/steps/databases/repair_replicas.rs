@@ -3,9 +3,9 @@
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::rules::databases::replication;
 use crate::planner::rules::databases::replication::ReplicaRepair;
+use crate::planner::steps::waits;
 use std::collections::BTreeSet;
 
-use db_engine::database_change::DatabaseCondition;
 use db_engine::engine::host;
 use tsinfra_model::plan::step::{Step, StepName, Until};
 use tsinfra_model::wording::summarize_names;
@@ -45,8 +45,7 @@ fn repair_cluster(
 ) {
     let ReplicaRepair { pool, addresses, changes } = repair;
     let in_sync = |title: &str, after| {
-        let until =
-            Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
+        let until = waits::until_idle(cluster);
         let because = "a repair requires all replicas to be in sync";
         Step::waiting(title.to_owned(), because, after, until, IDLE_TIMEOUT_SECONDS)
     };

@@ -3,10 +3,10 @@
 
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::pool::PoolModel;
+use crate::planner::steps::waits;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
-use db_engine::database_change::DatabaseCondition;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
@@ -89,7 +89,7 @@ fn restore_members(
     let title = format!("scale `{}` back up from {from} to {to} members", pool.stateful_set.name);
     let action = Action::Scale { object, uid, from, to };
     let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
-    let until = Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
+    let until = waits::until_idle(cluster);
     let step = Step::immediate(action, title, because, BTreeSet::new(), timeout);
     plan.add_step(StepName::Scale(&pool.stateful_set), Step { expects, until, ..step });
 }
@@ -128,7 +128,7 @@ fn restart_suspects(
          responding when a leader is elected while another member's DNS name does not resolve. The leader then \
          hangs until its process restarts. The next plan makes any other changes."
     ));
-    let until = Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
+    let until = waits::until_idle(cluster);
     let title = format!("wait for the database of cluster `{}` to respond", address.name());
     let because = "the restart triggers a new leader election";
     let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;

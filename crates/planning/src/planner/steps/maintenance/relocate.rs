@@ -3,11 +3,13 @@
 
 use crate::planner::rules::maintenance::relocation;
 use crate::planner::rules::storage::reclaim;
+use crate::planner::steps::replace::lost_volumes;
+use crate::planner::steps::teardown::remove::set_label;
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, StepName, Until};
+use tsinfra_model::plan::step::{Expect, MemberFilter, Step, StepId, StepName, Until};
 
 use super::vacate::BECAUSE;
 use crate::planner::draft::{PlanDraft, delete_id};
@@ -16,14 +18,13 @@ use crate::planner::facts::membership::removal::DepartingMember;
 use crate::planner::facts::membership::residents::{Resident, VACATING};
 use crate::planner::facts::membership::{durations, members};
 use crate::planner::input::PlanInput;
-use crate::planner::steps::replace::lost_volumes::{describe_claim, must_delete};
+use crate::planner::steps::replace::lost_volumes::must_delete;
 use crate::planner::steps::scale_in::drain::drain;
 use crate::planner::steps::storage::label_claims;
 use crate::planner::steps::teardown::remove::{delete_step, deletion, keep};
 use crate::planner::steps::waits;
 use crate::planner::timeouts::{
     API_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN,
-    VOLUME_DELETE_TIMEOUT_SECONDS,
 };
 
 pub struct Relocation<'a> {
@@ -139,17 +140,7 @@ impl<'a> Relocation<'a> {
                 vec![removed, Expect::Present { object: self.resident.pool.stateful_set.clone() }];
             last = [plan.add_step(delete_id(&member.key), step)].into();
         }
-        for (claim, live) in self.claims() {
-            let title = format!(
-                "wait for {} of {} to be deleted",
-                describe_claim(input, claim),
-                member.key.name
-            );
-            let until = Until::UidGone { object: claim.clone(), uid: live.uid().to_owned() };
-            let step = Step::waiting(title, BECAUSE, last, until, VOLUME_DELETE_TIMEOUT_SECONDS);
-            last = [plan.add_step(StepName::Replaced(claim), step)].into();
-        }
-        last
+        lost_volumes::wait_for_deletions(input, plan, &member.key, self.claims(), BECAUSE, last)
     }
 }
 
@@ -163,8 +154,7 @@ fn mark(
     if live.label(LABEL_FORCE_REMOVED) == Some(VACATING) {
         return None;
     }
-    let labels = [(LABEL_FORCE_REMOVED.to_owned(), Some(VACATING.to_owned()))].into();
-    let action = Action::Relabel { object: claim.clone(), uid: live.uid().to_owned(), labels };
+    let action = set_label(claim, live, LABEL_FORCE_REMOVED, Some(VACATING));
     let title = format!("label {claim} to record that its member is moving");
     let step = Step::immediate(action, title, BECAUSE, after.clone(), API_TIMEOUT_SECONDS);
     Some(plan.add_step(StepName::MarkFailed(claim), step))

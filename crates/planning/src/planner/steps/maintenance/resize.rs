@@ -1,5 +1,6 @@
 //! The steps that `stop` and `start` share: scale a StatefulSet, and set or remove its label.
 
+use crate::planner::steps::teardown::remove::set_label;
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::LABEL_STOPPED;
@@ -54,9 +55,8 @@ pub fn mark(
         Some(replicas) => format!("label {} with {LABEL_STOPPED}={replicas}", pool.key),
         None => format!("remove label {LABEL_STOPPED} from {}", pool.key),
     };
-    let labels = [(LABEL_STOPPED.to_owned(), replicas.map(|replicas| replicas.to_string()))].into();
-    let action =
-        Action::Relabel { object: pool.key.clone(), uid: pool.live.uid().to_owned(), labels };
+    let value = replicas.map(|replicas| replicas.to_string());
+    let action = set_label(pool.key, pool.live, LABEL_STOPPED, value.as_deref());
     let because = "the label records that the pool is stopped, and how many members it has";
     let step = Step::immediate(action, title, because, after.clone(), API_TIMEOUT_SECONDS);
     Some(plan.add_step(StepName::Relabel(pool.key), step))

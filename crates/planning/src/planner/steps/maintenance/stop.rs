@@ -1,10 +1,10 @@
 //! Shuts a cluster down: wait for the replicas, mark the pools as stopped, then scale them to zero. Control pools stop last, so that
 //! the other members can report their shutdown.
 
+use crate::planner::steps::waits;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
-use db_engine::database_change::DatabaseCondition;
 use tsinfra_model::observed::Member;
 use tsinfra_model::plan::step::{Risk, Step, StepId, StepName, Until};
 
@@ -16,7 +16,6 @@ use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::rules::maintenance::{shutdown, stopped_clusters};
 use crate::planner::rules::membership::failed_members;
-use crate::planner::timeouts::IDLE_TIMEOUT_SECONDS;
 
 const BECAUSE: &str = "you requested a stop";
 
@@ -64,12 +63,8 @@ fn wait_for_replicas(
         plan.findings.merge(shutdown::require_consent(input, cluster, &why));
         return None;
     }
-    let name = cluster.address.name();
-    let title =
-        format!("wait for cluster `{name}` to finish pending operations and sync its replicas");
     let because = "every replica must have all rows before the members stop";
-    let until = Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
-    let step = Step::waiting(title, because, BTreeSet::new(), until, IDLE_TIMEOUT_SECONDS);
+    let step = waits::sync_step(cluster, because, BTreeSet::new());
     Some(plan.add_idle_wait(cluster.name, "stop", step))
 }
 

@@ -4,9 +4,8 @@ use crate::planner::rules::maintenance::relocation;
 use crate::planner::steps::restart::handover::RunningMember;
 use std::collections::BTreeSet;
 
-use db_engine::database_change::DatabaseCondition;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::step::{MemberFilter, Risk, Step, StepId, StepName, Until};
+use tsinfra_model::plan::step::{MemberFilter, Risk, Step, StepId, StepName};
 use tsinfra_model::wording::summarize_names;
 
 use crate::planner::draft::{PlanDraft, delete_id};
@@ -19,7 +18,7 @@ use crate::planner::model::member::MemberModel;
 use crate::planner::rules::membership::rollout;
 use crate::planner::steps::restart::{handover, rolling_restart};
 use crate::planner::steps::waits;
-use crate::planner::timeouts::{IDLE_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
+use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
 pub const BECAUSE: &str = "its node is being vacated";
 
@@ -145,11 +144,6 @@ pub fn wait_before_drain(
     cluster: &ClusterModel<'_>,
     after: BTreeSet<StepId>,
 ) -> StepId {
-    let name = cluster.address.name();
-    let title =
-        format!("wait for cluster `{name}` to finish pending operations and sync its replicas");
-    let until = Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
-    let step =
-        Step::waiting(title, "a drain needs an idle database", after, until, IDLE_TIMEOUT_SECONDS);
+    let step = waits::sync_step(cluster, "a drain needs an idle database", after);
     plan.add_idle_wait(cluster.name, "drain", step)
 }

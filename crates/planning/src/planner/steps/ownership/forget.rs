@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::drivers::driver;
 use tsinfra_model::inventory::InventoryItem;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::actions::labels::{OWNERSHIP_LABELS, Relabeling, is_tsinfra_label};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::{Address, ObjectOwner, ObjectOwners, Selection};
-use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::stack::addresses::ResourceAddress;
 
 use crate::desired::labels;
@@ -57,13 +56,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
             plan.findings.merge(adoption::refuse_declared(&address));
             continue;
         }
-        let change = Change {
-            operation: ChangeOperation::Forget,
-            reason: because.to_owned(),
-            summary: String::new(),
-            fields: Vec::new(),
-        };
-        plan.changes.insert(key.clone(), change);
+        plan.record(key, ChangeOperation::Forget, because, String::new());
         relabel(plan, key, live, "stop managing", because, label_removals(live, is_eject));
         let item = InventoryItem {
             uid: live.uid().to_owned(),
@@ -100,7 +93,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
 }
 
 /// The address under which the stack declares an object, preferring the address that the user selected.
-pub fn declared_address(
+fn declared_address(
     input: &PlanInput<'_>,
     parts: &ObjectOwners,
     key: &ObjectKey,
@@ -130,7 +123,7 @@ fn warn_ejected(input: &PlanInput<'_>, plan: &mut PlanDraft, released: &BTreeSet
             continue;
         }
         let (address, database) = (&cluster.address, &cluster.database);
-        if driver(database.engine).info().cluster_id_variable.is_some() {
+        if cluster.engine.info().cluster_id_variable.is_some() {
             plan.findings.note(format!(
                 "Warning: the pods of {address} read the cluster ID from the state, which this plan deletes. Without the ID, a \
                  first member that loses its volume during a full outage bootstraps a second cluster. The manifests contain \

@@ -18,7 +18,7 @@ use tsinfra_model::observed::foreign::{
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
-use tsinfra_model::plan::{Change, ChangeOperation, PlanPurpose};
+use tsinfra_model::plan::{ChangeOperation, PlanPurpose};
 use tsinfra_model::stack::{Cluster, Pool, Stack};
 use tsinfra_model::wording::count;
 use tsinfra_model::world::DryRunRequest;
@@ -200,9 +200,6 @@ impl Takeover<'_, '_> {
             .get(key)
             .map_or("inherited", |object| &object.summary)
             .to_owned();
-        self.plan.changes.insert(
-            key.clone(),
-            Change { operation, reason: reason.to_owned(), summary, fields: Vec::new() },
-        );
+        self.plan.record(key, operation, reason, summary);
     }
 }

@@ -5,7 +5,6 @@ use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
-use db_engine::database_change::DatabaseCondition;
 use tsinfra_model::names;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName, Until};
 
@@ -56,7 +55,7 @@ pub fn wait_for_replication(
     pool: &PoolModel<'_>,
 ) -> Option<StepId> {
     let join = Some(join_id(cluster.name, &pool.name)).filter(|id| plan.steps.contains(id))?;
-    let until = Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
+    let until = waits::until_idle(cluster);
     let address = &cluster.address;
     let title = format!("wait for cluster `{}` to be fully replicated", address.name());
     let because = "a new cluster starts with all its data on one member";

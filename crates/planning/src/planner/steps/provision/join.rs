@@ -146,8 +146,7 @@ pub fn wait_for_missing_members(
             }
         }
         (_, Some(why)) if is_bootstrapped => {
-            let cluster_address = &cluster.address;
-            let name = cluster_address.name();
+            let name = cluster.address.name();
             plan.findings
                 .note(format!("The database of cluster `{name}` does not respond: {why}."));
         }

@@ -74,7 +74,7 @@ pub fn forecast_evacuation(
         {
             return None;
         }
-        let chooses_targets = regions::can_choose_targets(input, cluster.name);
+        let chooses_targets = cluster.engine.info().can_move_groups;
         let context = RegionContext { chooses_targets, ..*context };
         let result = regions::impact(&context, departing);
         let can_empty = matches!(&result, Ok((RegionImpact { moving: Some(_), .. }, Some(moves)))
@@ -95,7 +95,7 @@ pub fn steps(
     if let Some(ReplicaMapView::Unavailable { why }) = input.observed.replica_maps.get(cluster.name)
     {
         if may_move() {
-            plan.findings.merge(removals::warn_unknown_placement(input, cluster.name, why));
+            plan.findings.merge(removals::warn_unknown_placement(cluster, why));
         }
         check_removals::check_without_placement(input, plan, cluster);
     }
@@ -205,10 +205,8 @@ fn drain(
     // No other move runs during a drain. This call only adds the notes about skipped moves.
     let with_counts = RegionContext { future_groups: &group_counts, ..*context };
     due_moves(plan, cluster, &with_counts, departing);
-    let context = RegionContext {
-        chooses_targets: regions::can_choose_targets(input, context.cluster),
-        ..*context
-    };
+    let context =
+        RegionContext { chooses_targets: cluster.engine.info().can_move_groups, ..*context };
     let refuse = |error: &EvacuationError| {
         // Another rule may have refused this removal already.
         if !removals::is_refused(&plan.findings, &context) {

@@ -1,5 +1,6 @@
 //! Force-removes a failed member from its database. Labels on its PVCs store the progress, so that a later run can resume.
 
+use crate::planner::steps::teardown::remove::set_label;
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::LABEL_FORCE_REMOVED;
@@ -15,7 +16,7 @@ use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 pub const BECAUSE: &str = "the member has failed";
 
 /// A PVC label value that starts with this prefix records that a force-removal was sent. The member ID follows the prefix.
-pub const SENT_PREFIX: &str = "told-";
+const SENT_PREFIX: &str = "told-";
 
 /// Labels a failed member's PVCs with `value`, unless already labeled. `true` marks the member as failed. `told-ID` records that
 /// member ID's force-removal was sent, which the database does not report. Only the last PVC to be deleted gets it.
@@ -37,7 +38,7 @@ pub fn mark_claims(
         {
             continue;
         }
-        let labels = [(LABEL_FORCE_REMOVED.to_owned(), Some(value.to_owned()))].into();
+
         let (name, title) = match value {
             "true" => {
                 (StepName::MarkFailed(claim), format!("label {claim} to mark its member as failed"))
@@ -47,7 +48,7 @@ pub fn mark_claims(
                 format!("label {claim} to record that the force-removal has started"),
             ),
         };
-        let action = Action::Relabel { object: claim.clone(), uid: live.uid().to_owned(), labels };
+        let action = set_label(claim, live, LABEL_FORCE_REMOVED, Some(value));
         let step = Step::immediate(action, title, BECAUSE, after.clone(), API_TIMEOUT_SECONDS);
         marked.insert(plan.add_step(name, step));
     }

@@ -60,18 +60,30 @@ pub fn delete_claims_and_pod(
     if let Some(pod) = pod {
         last = [delete_pod(input, plan, lost, pod, &last, member_removed())].into();
     }
-    for (claim, live) in &work.claims {
-        let (object, uid) = (claim.clone(), live.uid().to_owned());
+    let claims = work.claims.iter().map(|(claim, live)| (claim, *live));
+    wait_for_deletions(input, plan, &lost.pod, claims, BECAUSE, last)
+}
+
+/// Waits for the deletion of each PVC of the member with this `pod`. Returns the last steps.
+pub fn wait_for_deletions<'a>(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    pod: &ObjectKey,
+    claims: impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)>,
+    because: &str,
+    mut last: BTreeSet<StepId>,
+) -> BTreeSet<StepId> {
+    for (claim, live) in claims {
         let title =
-            format!("wait for {} of {} to be deleted", describe_claim(input, claim), lost.pod.name);
-        let until = Until::UidGone { object, uid };
-        let step = Step::waiting(title, BECAUSE, last, until, VOLUME_DELETE_TIMEOUT_SECONDS);
+            format!("wait for {} of {} to be deleted", describe_claim(input, claim), pod.name);
+        let until = Until::UidGone { object: claim.clone(), uid: live.uid().to_owned() };
+        let step = Step::waiting(title, because, last, until, VOLUME_DELETE_TIMEOUT_SECONDS);
         last = [plan.add_step(StepName::Replaced(claim), step)].into();
     }
     last
 }
 
-pub fn describe_claim(input: &PlanInput<'_>, claim: &ObjectKey) -> String {
+fn describe_claim(input: &PlanInput<'_>, claim: &ObjectKey) -> String {
     match input
         .stack
         .names
@@ -84,7 +96,7 @@ pub fn describe_claim(input: &PlanInput<'_>, claim: &ObjectKey) -> String {
 }
 
 /// Returns a precondition that a failed member's pod is still not ready, or `None` if the pod is ready or missing.
-pub fn expect_not_ready(lost: &DeadMember<'_>, work: &ReplacementWork<'_>) -> Option<Expect> {
+fn expect_not_ready(lost: &DeadMember<'_>, work: &ReplacementWork<'_>) -> Option<Expect> {
     let uid = work.pod.filter(|pod| !pod.is_ready())?.uid().to_owned();
     Some(Expect::NotReady { object: lost.pod.clone(), uid })
 }

@@ -4,6 +4,7 @@
 //! Only the user can declare the loss permanent, with `tsinfra replace`, which gives consent for the pod.
 
 use crate::planner::rules::membership::replacements;
+use crate::planner::steps::teardown::remove::set_label;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -144,9 +145,7 @@ pub fn unmark_recovered_claims(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         });
         let ours = ownership::is_managed(input.stack, input.observed, claim, live);
         if is_alive && ours && !live.is_terminating() {
-            let (object, uid) = (claim.clone(), live.uid().to_owned());
-            let labels = [(LABEL_FORCE_REMOVED.to_owned(), None)].into();
-            let action = Action::Relabel { object, uid, labels };
+            let action = set_label(claim, live, LABEL_FORCE_REMOVED, None);
             let title = format!("remove label {LABEL_FORCE_REMOVED} from {claim}");
             let because = "its member is running";
             let step =
@@ -175,10 +174,7 @@ fn prerequisite_steps(
         return needs.flat_map(after_reconcile).collect();
     }
     let mut before: BTreeSet<StepId> = [update_id(set)].into();
-    let is_new = |address: &&String| {
-        names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) >= live_replicas)
-    };
-    let new: BTreeSet<String> = failed.pool.addresses.iter().filter(is_new).cloned().collect();
+    let new = failed.pool.addresses_from(live_replicas);
     if !new.is_empty() {
         plan.findings.merge(replacements::check_capacity(input, failed, wanted, new.len()));
         let name = StepName::Join(failed.name, &failed.pool.name, MemberFilter::New);

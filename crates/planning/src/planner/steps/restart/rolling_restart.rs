@@ -129,7 +129,11 @@ impl<'a> RollingRestart<'a> {
             before = wait_for_new_members(input, plan, pool, live_replicas, before);
         }
         before = restart_broken(input, plan, pool, broken, why, before);
-        let down: BTreeSet<String> = down_members(input, pool, live_replicas)
+        let existing =
+            pool.members.iter().filter(|member| i64::from(member.ordinal) < live_replicas);
+        let down: BTreeSet<String> = existing
+            .filter(|member| !member.pod.is_some_and(LiveObject::is_serving))
+            .map(|member| member.address.clone())
             .chain(broken.iter().map(|(key, _)| address(input, key)))
             .collect();
         // Control members are observed through serving members, which may start later.
@@ -206,11 +210,9 @@ fn wait_for_new_members(
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
     let name = StepName::Join(&pool.cluster.name, &pool.name, MemberFilter::New);
-    let is_new = |address: &&String| {
-        names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) >= live_replicas)
-    };
+
     // Exclude existing members: a broken one recovers only after its restart.
-    let addresses: BTreeSet<String> = pool.addresses.iter().filter(is_new).cloned().collect();
+    let addresses: BTreeSet<String> = pool.addresses_from(live_replicas);
     let members = count(addresses.len(), &format!("new {}", pool.title));
     let title = format!("wait for {members} of `{}` to join the database", pool.stateful_set.name);
     let until = waits::until_serving(input, &pool.cluster.name, addresses);
@@ -278,37 +280,14 @@ pub fn restart_step(member: &RunningMember<'_>, why: &str, after: BTreeSet<StepI
         address: address.clone(),
         id: entry.id,
     };
-    Step {
-        action: Action::restart_pod(object.clone(), pod),
-        title: format!("restart {} {}", pool.title, key.name),
-        because: why.to_owned(),
-        expects: vec![
-            others_running,
-            Expect::Ready { object: object.clone() },
-            Expect::Present { object: pool.stateful_set.clone() },
-        ],
-        after,
-        until: Until::MemberRejoined { object, uid, cluster, address, since: entry.since.clone() },
-        timeout_seconds: pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS,
-        risk: Risk::Restarts,
-        bytes: 0,
-        repair: None,
-        upgrades: false,
-    }
-}
-
-/// The addresses of existing members whose pods are missing, not Ready or terminating.
-fn down_members<'a>(
-    input: &'a PlanInput<'_>,
-    pool: &'a PoolModel<'a>,
-    live_replicas: i64,
-) -> impl Iterator<Item = String> + 'a {
-    let is_serving = |address: &&String| {
-        let pod = input.observed.objects.get(&facts::membership::members::pod_at(pool, address));
-        pod.is_some_and(LiveObject::is_serving)
-    };
-    let exists = move |address: &&String| {
-        names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) < live_replicas)
-    };
-    pool.addresses.iter().filter(exists).filter(move |address| !is_serving(address)).cloned()
+    let expects = vec![
+        others_running,
+        Expect::Ready { object: object.clone() },
+        Expect::Present { object: pool.stateful_set.clone() },
+    ];
+    let until = Until::MemberRejoined { object, uid, cluster, address, since: entry.since.clone() };
+    let title = format!("restart {} {}", pool.title, key.name);
+    let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
+    let step = Step::immediate(Action::restart_pod(key.clone(), pod), title, why, after, timeout);
+    Step { expects, until, risk: Risk::Restarts, ..step }
 }

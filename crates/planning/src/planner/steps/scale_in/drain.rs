@@ -205,33 +205,24 @@ pub fn drain(
         None => after.clone(),
     };
     let step_id = drain_id(pod);
-    let step = Step {
-        action,
-        title: heading,
-        because: if is_storing {
-            format!("a {title} must be drained before it is removed")
-        } else {
-            format!("the other {title}s must remove it from their membership list")
-        },
-        expects,
-        after,
-        until: Until::MemberRemoved {
-            cluster: cluster_name.to_owned(),
-            address: address.clone(),
-            id: *id,
-        },
-        timeout_seconds,
-        // A member that is down has no data to move.
-        risk: match down_status {
-            None if *regions > 0 && !is_emptied => Risk::Moves,
-            None => Risk::None,
-            Some(_) if is_loss => Risk::Deletes,
-            Some(_) => Risk::None,
-        },
-        bytes: 0,
-        repair: None,
-        upgrades: false,
+    let because = if is_storing {
+        format!("a {title} must be drained before it is removed")
+    } else {
+        format!("the other {title}s must remove it from their membership list")
     };
+    let until = Until::MemberRemoved {
+        cluster: cluster_name.to_owned(),
+        address: address.clone(),
+        id: *id,
+    };
+    // A member that is down has no data to move.
+    let risk = match down_status {
+        None if *regions > 0 && !is_emptied => Risk::Moves,
+        Some(_) if is_loss => Risk::Deletes,
+        _ => Risk::None,
+    };
+    let step = Step::immediate(action, heading, because, after, timeout_seconds);
+    let step = Step { expects, until, risk, ..step };
     if !plan.steps.contains(&step_id) {
         plan.add_step(step_id.clone(), step);
     }

@@ -7,7 +7,6 @@ use crate::planner::steps::rebalance::move_regions::MoveBlocker;
 use std::collections::BTreeSet;
 
 use db_engine::engine::{MemberState, host};
-use tsinfra_model::observed::DatabaseView;
 use tsinfra_model::plan::region_impact::MoveSummary;
 use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 
@@ -113,8 +112,7 @@ pub fn check(
 
 /// True if the database is idle now, or if the plan waits for it to become idle before removing a member.
 pub fn is_idle_first(input: &PlanInput<'_>, plan: &PlanDraft, name: &str) -> bool {
-    let view = input.observed.databases.get(name);
-    matches!(view, Some(DatabaseView::Available(topology)) if topology.busy.is_empty())
+    input.observed.topology(name).is_some_and(|topology| topology.busy.is_empty())
         || !waits_before_removals(plan, name).is_empty()
 }
 

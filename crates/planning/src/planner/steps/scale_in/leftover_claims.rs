@@ -128,7 +128,7 @@ fn remove_leftover_member(
     Some((precondition, stopped))
 }
 
-pub fn wait_for_stop(plan: &mut PlanDraft, pod: &ObjectKey) -> StepId {
+fn wait_for_stop(plan: &mut PlanDraft, pod: &ObjectKey) -> StepId {
     let (title, until) = (format!("wait for {pod} to stop"), Until::Gone { object: pod.clone() });
     let because = "the pod must stop before its PVC is deleted";
     let step = Step::waiting(title, because, BTreeSet::new(), until, STOP_TIMEOUT_SECONDS_MIN);

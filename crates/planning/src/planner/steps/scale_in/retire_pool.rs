@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
-use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::wording::count;
 
 use crate::desired::DesiredPool;
@@ -136,7 +136,7 @@ fn delete_set_and_service(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &De
         step.timeout_seconds = pool.ready_within_seconds;
         step.action = Action::DeleteEmptySet { object: set.clone(), uid: live.uid().to_owned() };
         step.expects.push(Expect::ReplicasAtMost { object: set.clone(), replicas: 0 });
-        plan.changes.insert(set.clone(), deletion_change(live));
+        plan.record(set, ChangeOperation::Delete, POOL_UNDECLARED, deletion_summary(live));
         after = [plan.add_step(delete_id(set), step)].into();
     }
     let service = input.stack.names.service(set);
@@ -148,13 +148,11 @@ fn delete_set_and_service(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &De
     }
 }
 
-fn deletion_change(live: &LiveObject) -> Change {
+fn deletion_summary(live: &LiveObject) -> String {
     let members = live.as_set().replicas().and_then(|replicas| usize::try_from(replicas).ok());
-    let summary = match members.unwrap_or(0) {
+    match members.unwrap_or(0) {
         0 => "its members are already decommissioned".to_owned(),
         1 => "decommissions 1 member first".to_owned(),
         replicas => format!("decommissions {} first, one at a time", count(replicas, "member")),
-    };
-    let (operation, because) = (ChangeOperation::Delete, POOL_UNDECLARED.to_owned());
-    Change { operation, reason: because, summary, fields: Vec::new() }
+    }
 }

@@ -129,9 +129,7 @@ fn create(
     because: &str,
     after: BTreeSet<StepId>,
 ) {
-    let reason = because.to_owned();
-    let change = Change { operation: ChangeOperation::Create, reason, summary, fields: Vec::new() };
-    plan.changes.insert(key.clone(), change);
+    plan.record(key, ChangeOperation::Create, because, summary);
     let action = Action::Create { object: key.clone(), manifest };
     let step =
         Step::immediate(action, format!("create {key}"), because, after, API_TIMEOUT_SECONDS);

@@ -5,8 +5,8 @@ use crate::planner::rules::storage::directories::check_pod_security;
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::step::{Action, Expect, Risk, Step};
-use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::stack::Tier;
 use tsinfra_model::stack::quantity::Quantity;
 
@@ -67,8 +67,6 @@ fn recycle(
     let step = Step::immediate(action, title, &because, deleted, API_TIMEOUT_SECONDS);
     let expects = vec![Expect::Gone { object: key.clone() }];
     plan.add_step(create_id(key), Step { expects, ..step });
-    let (operation, summary) = (ChangeOperation::Recycle, size.to_owned());
-    plan.changes
-        .insert(key.clone(), Change { operation, reason: because, summary, fields: Vec::new() });
+    plan.record(key, ChangeOperation::Recycle, &because, size.to_owned());
     Some(job)
 }

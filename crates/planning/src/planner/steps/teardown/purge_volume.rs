@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::{LABEL_CLUSTER, LABEL_POOL, LABEL_TIER, Labels, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::actions::volume::is_held;
 use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
-use tsinfra_model::plan::{Change, ChangeOperation};
 
 use crate::desired::labels;
 use crate::planner::draft::PlanDraft;
@@ -88,24 +88,16 @@ impl Purge {
             uid: uid.clone(),
             claim: claim_uid.clone(),
         };
-        let step = Step {
-            title: if is_leftover {
-                format!("delete {volume}, left over from {claim}")
-            } else {
-                format!("delete the volume of {claim}")
-            },
-            because: DELETED.to_owned(),
-            expects: [vec![belongs, Expect::Gone { object: claim.clone() }], expects].concat(),
-            after,
-            until: Until::Gone { object: volume.clone() },
-            action: Action::Purge { volume, uid, claim: claim_uid },
-            timeout_seconds: VOLUME_DELETE_TIMEOUT_SECONDS,
-            risk: Risk::Deletes,
-            bytes,
-            repair: None,
-            upgrades: false,
+        let title = if is_leftover {
+            format!("delete {volume}, left over from {claim}")
+        } else {
+            format!("delete the volume of {claim}")
         };
-        plan.add_step(id, step);
+        let expects = [vec![belongs, Expect::Gone { object: claim }], expects].concat();
+        let until = Until::Gone { object: volume.clone() };
+        let action = Action::Purge { volume, uid, claim: claim_uid };
+        let step = Step::immediate(action, title, DELETED, after, VOLUME_DELETE_TIMEOUT_SECONDS);
+        plan.add_step(id, Step { expects, until, risk: Risk::Deletes, bytes, ..step });
     }
 }
 
@@ -122,8 +114,6 @@ pub fn leftover_purge(
     }
     let summary = live.as_volume().capacity().unwrap_or_default().to_owned();
     let because = format!("an earlier run deleted its PVC {}", claim.name);
-    let operation = ChangeOperation::Delete;
-    plan.changes
-        .insert(key.clone(), Change { operation, reason: because, summary, fields: Vec::new() });
+    plan.record(key, ChangeOperation::Delete, &because, summary);
     Some(Purge { is_leftover: true, ..Purge::new(claim, claim_uid, key, live) })
 }

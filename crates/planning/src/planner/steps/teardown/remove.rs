@@ -1,4 +1,4 @@
-//! Helpers that delete or keep a single object.
+//! Helpers that delete, keep or label a single object.
 
 use std::collections::BTreeSet;
 
@@ -56,6 +56,12 @@ pub fn expect_same(key: &ObjectKey, live: &LiveObject) -> Expect {
     Expect::Unchanged { object: key.clone(), uid: live.uid().to_owned(), digest: String::new() }
 }
 
+/// The action that sets one label of an object, or removes the label if `value` is `None`.
+pub fn set_label(key: &ObjectKey, live: &LiveObject, name: &str, value: Option<&str>) -> Action {
+    let labels = [(name.to_owned(), value.map(str::to_owned))].into();
+    Action::Relabel { object: key.clone(), uid: live.uid().to_owned(), labels }
+}
+
 pub fn delete_step(
     key: &ObjectKey,
     live: &LiveObject,
@@ -89,14 +95,8 @@ pub fn deletion(
     because: &str,
     after: BTreeSet<StepId>,
 ) -> Step {
-    let change = Change {
-        operation: ChangeOperation::Delete,
-        reason: because.to_owned(),
-        summary: describe(key, live),
-        fields: Vec::new(),
-    };
+    plan.record(key, ChangeOperation::Delete, because, describe(key, live));
     let step = delete_step(key, live, because, after);
-    plan.changes.insert(key.clone(), change);
     // An interrupted run has deleted it already, so it can disappear at any moment.
     if key.kind == Kind::PersistentVolume && live.is_terminating() {
         Step {

@@ -108,7 +108,7 @@ impl<'a> TierVolumes<'a> {
 }
 
 /// Returns whether the PVC in a volume's `claimRef` was deleted or re-created.
-pub fn is_claim_gone(input: &PlanInput<'_>, claim: &ObjectKey, volume: &LiveObject) -> bool {
+fn is_claim_gone(input: &PlanInput<'_>, claim: &ObjectKey, volume: &LiveObject) -> bool {
     let live = input.observed.objects.get(claim);
     live.is_none_or(|live| volume.as_volume().claim_uid() != Some(live.uid()))
 }
