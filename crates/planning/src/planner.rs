@@ -1,7 +1,6 @@
 //! Compares desired with observed objects to determine the changes, their order and the refusals. The planner is pure.
 
 pub mod timeouts;
-pub mod refusal;
 pub mod model;
 mod model_queries;
 pub mod input;
@@ -31,7 +30,7 @@ use crate::planner::rules::databases::{releases, replication, setting_changes};
 use crate::planner::rules::maintenance::stopped_clusters;
 use crate::planner::rules::membership::{capacity, down_members, failed_members, memory, restarts};
 use crate::planner::rules::objects::{
-    admission, consent, forgotten_inputs, job_images, renamed, warnings,
+    admission, consent, job_images, omissions, renamed, warnings,
 };
 use crate::planner::steps::ownership::{adopt, take_over};
 
@@ -81,7 +80,7 @@ fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
         draft.findings.merge(setting_changes::report(input, draft));
         draft.findings.merge(memory::warn(input, draft));
         draft.findings.merge(capacity::warn(input));
-        draft.findings.merge(forgotten_inputs::warn(input, &draft.changes));
+        draft.findings.merge(omissions::warn_forgotten_inputs(input, &draft.changes));
         draft.findings.merge(releases::check(input, &draft.changes));
         for message in interference_warnings(input.stack, input.desired, input.observed) {
             draft.findings.note(message);

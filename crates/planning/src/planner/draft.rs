@@ -1,8 +1,6 @@
 //! The plan under construction: its steps, refusals and notes so far.
 
 use std::collections::{BTreeMap, BTreeSet};
-use tsinfra_model::plan::Change;
-use tsinfra_model::plan::ChangeOperation;
 
 use db_engine::database_change::DatabaseCondition;
 use tsinfra_model::inventory::Inventory;
@@ -12,7 +10,7 @@ use tsinfra_model::plan::drift::StateUpdate;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::region_impact::RegionImpact;
 use tsinfra_model::plan::step::{MemberFilter, Step, StepId, StepName, Until};
-use tsinfra_model::plan::{PLAN_FORMAT, Plan, PlanPurpose};
+use tsinfra_model::plan::{Change, ChangeOperation, PLAN_FORMAT, Plan, PlanPurpose};
 use tsinfra_model::stack::Repair;
 
 use crate::planner::draft_steps::DraftSteps;

@@ -1,15 +1,15 @@
 //! The result of a planner check: refusals, notes and suggested fixes, but never steps.
 
-use crate::planner::input::PlanInput;
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::engine::Unsupported;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::drift::Drift;
 use tsinfra_model::plan::remedy::{MemberFix, Remedy};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, FieldConflict, Refusal};
 
-use crate::planner::refusal::RefusalDraft;
+use crate::planner::input::PlanInput;
 
 pub type Changes = BTreeMap<ObjectKey, Change>;
 
@@ -177,4 +177,49 @@ impl FromIterator<Self> for Findings {
         all.into_iter().for_each(|later| found.merge(later));
         found
     }
+}
+
+/// The reason and fix for a refusal, before its resource address and refusal code are attached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RefusalDraft {
+    /// Why the plan is refused, as a clause rather than a full sentence.
+    pub reason: String,
+    pub help: String,
+    /// The `--consent` addresses that the help text offers to override the refusal.
+    pub consents: Vec<String>,
+    /// The affected member's pod name and its fix, if `help` describes one.
+    pub remedy: Option<Box<(String, MemberFix)>>,
+}
+
+impl RefusalDraft {
+    pub fn new(reason: impl Into<String>, help: impl Into<String>) -> Self {
+        Self { reason: reason.into(), help: help.into(), consents: Vec::new(), remedy: None }
+    }
+
+    #[must_use]
+    pub fn with_remedy(self, member: &str, fix: MemberFix) -> Self {
+        Self { remedy: Some(Box::new((member.to_owned(), fix))), ..self }
+    }
+
+    #[must_use]
+    pub fn with_consents(self, consents: impl IntoIterator<Item = impl ToString>) -> Self {
+        Self { consents: consents.into_iter().map(|consent| consent.to_string()).collect(), ..self }
+    }
+
+    #[must_use]
+    pub fn with_prefix(self, name: &str) -> Self {
+        Self { reason: format!("{name}: {}", self.reason), ..self }
+    }
+}
+
+impl From<Unsupported> for RefusalDraft {
+    fn from(unsupported: Unsupported) -> Self {
+        Self::new(unsupported.reason, unsupported.help)
+    }
+}
+
+pub fn consent_flags(consents: &[String]) -> String {
+    let consent_flags: Vec<String> =
+        consents.iter().map(|consent| format!("--consent {consent}")).collect();
+    consent_flags.join(" ")
 }

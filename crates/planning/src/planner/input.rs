@@ -1,9 +1,8 @@
 //! The planner's input.
 
 use std::collections::{BTreeMap, BTreeSet};
-use tsinfra_model::inventory::ClusterState;
-use tsinfra_model::inventory::InventoryItem;
 
+use tsinfra_model::inventory::{ClusterState, InventoryItem};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::operation::Operation;

@@ -1,8 +1,9 @@
 //! Queries on the model that the planner's steps and rules share.
 
+use std::collections::BTreeSet;
+
 use db_engine::drivers::driver;
 use db_engine::engine::Engine;
-use std::collections::BTreeSet;
 use tsinfra_model::k8s::object::ObjectKey;
 
 use super::model::Model;

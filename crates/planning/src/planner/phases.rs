@@ -4,8 +4,6 @@
 mod maintenance;
 pub mod operation;
 
-use crate::planner::facts::objects::differences::any_restarts_members;
-use crate::planner::model::pool::PoolModel;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::Role;
@@ -22,29 +20,26 @@ use crate::planner::draft::{
 use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
 use crate::planner::facts::databases::versions::{ALL_POOLS, needs_full_restart};
 use crate::planner::facts::membership::departures::ShrinkingPool;
-use crate::planner::facts::membership::{bootstrap, members, orphans, quorum, retired_pools};
+use crate::planner::facts::membership::{members, orphans, quorum, retired_pools, seed};
+use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::rules::databases::{replication, versions};
 use crate::planner::rules::membership::rollout;
 use crate::planner::steps::backup::safeguard::SafetyBackup;
 use crate::planner::steps::backup::{restore, safeguard};
-use crate::planner::steps::databases::change_database::{
-    login_id, split_id, {self},
+use crate::planner::steps::databases::change_database::{login_id, split_id};
+use crate::planner::steps::databases::{
+    change_database, clear_stall, initial_password, set_online,
 };
-use crate::planner::steps::databases::{clear_stall, initial_password, set_online};
-use crate::planner::steps::pool::{
-    PoolOperation, {self},
-};
+use crate::planner::steps::pool::PoolOperation;
 use crate::planner::steps::provision::{admit_members, bootstrap_cluster, join};
-use crate::planner::steps::rebalance::redistribute::{
-    EvacuationForecast, {self},
-};
-use crate::planner::steps::rebalance::{await_rebalance, limit_migration};
-use crate::planner::steps::replace::replace_member::{
-    MemberReplacement, {self},
-};
+use crate::planner::steps::rebalance::redistribute::EvacuationForecast;
+use crate::planner::steps::rebalance::{await_rebalance, limit_migration, redistribute};
+use crate::planner::steps::replace::replace_member;
+use crate::planner::steps::replace::replace_member::MemberReplacement;
 use crate::planner::steps::restart::rolling_restart::RollingRestart;
 use crate::planner::steps::scale_in::{
     drain, empty_members, leftover_claims, lift_constraints, retire_pool,
@@ -53,9 +48,8 @@ use crate::planner::steps::storage::{
     expand_storage, helper_job, label_claims, prepare_volume, reclaim_policy, recycle_volume,
 };
 use crate::planner::steps::teardown::delete_objects;
-use crate::planner::steps::waits::{
-    join_steps, {self},
-};
+use crate::planner::steps::waits::join_steps;
+use crate::planner::steps::{pool, waits};
 
 fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let clusters = || input.model.clusters.iter();
@@ -416,8 +410,7 @@ fn bootstrap(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
     let Some(seeds) = cluster.seed_pool() else { return };
     let sets = || cluster.sets();
     // New pools of a stopped cluster join through the seed pool. `--target` then includes that pool.
-    if cluster.engine.info().joins_through_seed_pool && bootstrap::seeds_are_stopped(input, cluster)
-    {
+    if cluster.engine.info().joins_through_seed_pool && seed::seeds_are_stopped(input, cluster) {
         let new = sets().filter(|set| input.observed.claims_of(set).next().is_none());
         plan.steps.order_after(new.map(create_id), [create_id(&seeds.stateful_set).if_planned()]);
     }

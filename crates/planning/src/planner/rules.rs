@@ -6,17 +6,17 @@ pub mod storage;
 pub mod databases;
 pub mod maintenance;
 
-use self::databases::{certificates, database_identity, login, versions};
-use self::membership::{failed_members, node_volumes, quorum, removals, shape};
-use self::objects::{admission, changes, drift, network, omissions, state_size};
-use self::storage::{
-    claim_expansion, directories, interrupted_destroy, kept_data, missing_volumes, stale_claims,
-    static_volumes, terminating_claims, tiers, volume_owner,
-};
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::pool::PoolModel;
+use crate::planner::rules::databases::{certificates, clients, database_identity, login, versions};
+use crate::planner::rules::membership::{failed_members, node_volumes, quorum, removals, shape};
+use crate::planner::rules::objects::{admission, changes, drift, omissions, pod_options, refused};
+use crate::planner::rules::storage::{
+    claim_expansion, directories, interrupted_destroy, kept_data, missing_volumes, stale_claims,
+    static_volumes, terminating_claims, tiers,
+};
 
 /// A planner check. The variants differ in what the check's function takes and returns.
 enum Check {
@@ -36,12 +36,12 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Cluster(omissions::report),
     Check::Stack(shape::check_names),
     Check::Stack(shape::check),
-    Check::Cluster(objects::unmanaged::warn_second_cluster),
+    Check::Cluster(objects::takeover::warn_second_cluster),
     Check::Cluster(objects::takeover::check_recorded),
-    Check::Stack(state_size::check),
+    Check::Stack(refused::check_state_size),
     Check::Stack(objects::job_images::check_release),
-    Check::Cluster(network::warn_new_policy),
-    Check::Pool(objects::pod_patch::check),
+    Check::Cluster(clients::warn_new_network_policy),
+    Check::Pool(pod_options::check_patch),
     Check::Stack(login::check),
     Check::Cluster(login::check_missing_secret),
     Check::Stack(login::warn_insecure),
@@ -58,7 +58,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(tiers::check_classes),
     Check::Stack(tiers::check_volumes),
     Check::Stack(static_volumes::check),
-    Check::Pool(volume_owner::check),
+    Check::Pool(pod_options::check_volume_owner),
     Check::AfterFindings(node_volumes::check),
     Check::Pool(membership::spread::check),
     Check::Stack(directories::check),

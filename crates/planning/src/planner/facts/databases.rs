@@ -5,6 +5,5 @@ pub mod database;
 pub mod locations;
 pub mod restores;
 pub mod versions;
-pub mod remaining_members;
 pub mod regions;
 pub mod replication;

@@ -9,7 +9,6 @@ pub mod durations;
 pub mod retired_pools;
 pub mod seed;
 pub mod quorum;
-pub mod bootstrap;
 pub mod forced_removal;
 pub mod dead_member;
 pub mod removal;

@@ -1,19 +1,18 @@
 //! Orders the operations of `tsinfra stop`, `start` and `vacate`.
 
-use crate::planner::rules::maintenance::relocation::refuse_immovable;
 use std::collections::BTreeSet;
 
 use tsinfra_model::plan::operation::Maintenance;
 use tsinfra_model::plan::step::StepId;
 use tsinfra_model::wording::summarize_names;
 
-use super::{limit_moves, move_regions};
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::membership::residents::{
-    Resident, VacatedNode, {self},
-};
+use crate::planner::facts::membership::residents;
+use crate::planner::facts::membership::residents::{Resident, VacatedNode};
 use crate::planner::input::PlanInput;
-use crate::planner::rules::maintenance::{vacated, vacating};
+use crate::planner::phases::{limit_moves, move_regions};
+use crate::planner::rules::maintenance::relocation::refuse_immovable;
+use crate::planner::rules::maintenance::vacating;
 use crate::planner::steps::maintenance::relocate::Relocation;
 use crate::planner::steps::maintenance::{start, stop, vacate};
 use crate::planner::steps::rebalance::redistribute;
@@ -38,7 +37,7 @@ pub(super) fn plan(input: &PlanInput<'_>, plan: &mut PlanDraft, task: &Maintenan
 /// Restarts the members that can follow their volumes, then moves one member off its local volumes. Later plans move the others.
 fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let Some(node) = VacatedNode::requested(input) else { return };
-    plan.conclusions = vacated::conclusions(input, node);
+    plan.conclusions = vacating::conclusions(input, node);
     let clusters = input.model.clusters.iter().map(|cluster| (cluster, node.residents(cluster)));
     let clusters: Vec<(_, Vec<Resident<'_>>)> = clusters.collect();
     let all: Vec<Resident<'_>> =

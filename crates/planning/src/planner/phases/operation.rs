@@ -7,13 +7,13 @@ use tsinfra_model::plan::drift::state_updates;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
 
-use super::{apply, maintenance};
 use crate::planner::draft::PlanDraft;
 use crate::planner::findings::Changes;
 use crate::planner::input::PlanInput;
+use crate::planner::phases::{apply, maintenance};
 use crate::planner::rules::databases::{certificates, database_identity};
 use crate::planner::rules::membership::shape;
-use crate::planner::rules::objects::{changes, copied, drift};
+use crate::planner::rules::objects::{changes, drift, renamed};
 use crate::planner::rules::storage::interrupted_destroy;
 use crate::planner::steps::backup::{commands, wipe_scratch};
 use crate::planner::steps::databases::{repair_replicas, unblock_database};
@@ -53,7 +53,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
 /// Plans or refuses what must happen before the operation can be planned. Returns false if nothing
 /// must.
 fn has_prerequisite(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) -> bool {
-    if plan.findings.merge_refused(copied::check(input)) || take_over::steps(input, plan, selection)
+    if plan.findings.merge_refused(renamed::check_copied(input))
+        || take_over::steps(input, plan, selection)
     {
         return true;
     }

@@ -1,6 +1,5 @@
 //! Rules for the databases: identity, credentials, versions, settings and replicas.
 
-pub mod secret_settings;
 pub mod setting_changes;
 pub mod login;
 pub mod clients;

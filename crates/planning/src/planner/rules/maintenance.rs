@@ -2,7 +2,6 @@
 
 pub mod shutdown;
 pub mod stopped_clusters;
-pub mod vacated;
 pub mod vacating;
 
 pub mod relocation;

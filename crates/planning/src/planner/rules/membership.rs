@@ -12,7 +12,6 @@ pub mod spread;
 pub mod quorum;
 pub mod rollout;
 pub mod node_volumes;
-pub mod unlisted_members;
 pub mod failed_members;
 pub mod down_members;
 pub mod restarts;

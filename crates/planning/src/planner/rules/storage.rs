@@ -2,7 +2,6 @@
 
 pub mod lost_claims;
 pub mod released_volumes;
-pub mod volume_owner;
 pub mod terminating_claims;
 pub mod claim_expansion;
 pub mod tiers;

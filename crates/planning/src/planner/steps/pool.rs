@@ -1,9 +1,5 @@
 //! Decides whether each pool is scaled in, started, updated or recovered, and adds the steps that create and update objects.
 
-use super::stateful_set::Completion;
-use crate::planner::facts::objects::differences::any_restarts_members;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -12,12 +8,16 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{Change, ChangeOperation};
 
+use super::stateful_set::Completion;
 use crate::planner::draft::{PlanDraft, after_namespace, after_reconcile, create_id, update_id};
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::{durations, members, orphans, quorum};
+use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::rules::membership::rollout;
 use crate::planner::steps::provision::partial_join;
 use crate::planner::steps::restart::recreate_set;

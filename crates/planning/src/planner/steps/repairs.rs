@@ -1,6 +1,5 @@
 //! Decides whether a new step repairs the stack as it was last applied. Every other step is a change.
 
-use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
@@ -20,6 +19,7 @@ use crate::planner::facts::membership::members;
 use crate::planner::findings::Changes;
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 
 /// The prefix of the pod annotations that change with the content of a TLS Secret.
 const TLS_ANNOTATIONS: &str = "tsinfra.dev/tls-";

@@ -4,8 +4,8 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::step::{Step, StepId, Until};
 
 use crate::planner::draft::{PlanDraft, create_id, update_id};
-use crate::planner::facts::membership::bootstrap;
 use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementWork};
+use crate::planner::facts::membership::seed;
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::input::PlanInput;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
@@ -29,7 +29,7 @@ pub fn add_step(
     };
     // No member becomes ready before the bootstrap.
     if cluster.seed_pool().is_some_and(|seeds| seeds.stateful_set == *set)
-        && bootstrap::pending_statement(input, cluster).is_some()
+        && seed::bootstrap_statement(input, cluster).is_some()
     {
         step.until = Until::Started { object: set.clone(), replicas: pool.replicas() };
     }

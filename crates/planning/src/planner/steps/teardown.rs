@@ -4,5 +4,4 @@ pub mod remove;
 pub mod purge_volume;
 pub mod purge_data;
 pub mod delete_storage;
-pub mod delete_password;
 pub mod delete_objects;

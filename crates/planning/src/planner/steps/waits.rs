@@ -1,8 +1,5 @@
 //! Steps that wait for members to become ready or for a database to become idle.
 
-use crate::desired::DesiredPool;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
@@ -10,12 +7,15 @@ use db_engine::engine::{MemberState, host};
 use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 use tsinfra_model::wording::count;
 
+use crate::desired::DesiredPool;
 use crate::planner::draft::{PlanDraft, after_reconcile, join_id, ready_id, reconcile_ids};
 use crate::planner::facts::membership::durations::{
     move_seconds, {self},
 };
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::timeouts::{IDLE_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
 
 pub const NEEDED_LATER: &str = "later steps depend on these members";

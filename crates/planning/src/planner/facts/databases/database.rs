@@ -1,6 +1,5 @@
 //! The identity and reachability of a cluster's database.
 
-use crate::planner::model::cluster::ClusterModel;
 use db_engine::cluster::Role;
 use tsinfra_model::k8s::object::{
     ANNOTATION_DATABASE, Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey,
@@ -11,6 +10,7 @@ use tsinfra_model::plan::step::Expect;
 
 use crate::desired::DesiredCluster;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 
 pub fn reported_id<'a>(observed: &'a Observed, cluster: &str) -> Option<&'a str> {
     observed.topology(cluster).map(|topology| topology.cluster_id.as_str())

@@ -8,8 +8,6 @@ pub mod partial;
 pub mod after_migrations;
 pub mod separation;
 pub mod shares;
-use crate::planner::facts::membership::members::pool_bytes;
-use crate::planner::model::cluster::ClusterModel;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
@@ -39,8 +37,10 @@ use crate::planner::facts::databases::regions::moves::{
     schedule, schedule_sequentially, summarize_moves,
 };
 use crate::planner::facts::databases::regions::shares::{PlannedMoves, balance_goal};
+use crate::planner::facts::membership::members::pool_bytes;
 use crate::planner::facts::membership::{residents, retired_pools};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 
 /// How far a member's data may deviate from its fair share and still count as balanced, in thousandths.
 pub const TOLERANCE: u32 = 100;

@@ -1,6 +1,5 @@
 //! The remaining work to replace a member that the user has declared lost.
 
-use crate::planner::facts::objects::nodes::is_lost_with_node;
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
 use db_engine::engine::{MemberState, Topology, Unsupported};
@@ -12,7 +11,7 @@ use tsinfra_model::plan::PlanPurpose;
 use crate::planner::facts::membership::forced_removal::{ForcedRemoval, forced_removal};
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::nodes::{
-    PodNodeState, has_node_local_volumes, is_volume_on_down_node, node_state,
+    PodNodeState, has_node_local_volumes, is_lost_with_node, is_volume_on_down_node, node_state,
 };
 use crate::planner::facts::storage::claims;
 use crate::planner::facts::{self};

@@ -2,7 +2,6 @@
 
 pub mod online_settings;
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -21,6 +20,7 @@ use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::orphans;
 use crate::planner::facts::storage::expansion;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::pool::PoolModel;
 
 pub const DOMAIN_CONTROL: &str = "control";

@@ -1,7 +1,5 @@
 //! Retired pools, which still exist but are no longer declared in the stack.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -19,6 +17,8 @@ use crate::planner::facts::membership::orphans;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::timeouts::STOP_TIMEOUT_SECONDS_MIN;
 
 /// True if the stack no longer declares a pool. Such a pool has no desired members, whereas a declared pool always has some.

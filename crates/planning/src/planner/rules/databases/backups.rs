@@ -1,29 +1,23 @@
 //! The conditions for taking a backup, and for restoring one.
 
-use crate::planner::facts::databases::restores::ClusterRestore;
-use crate::planner::facts::databases::restores::cluster_restore;
-use crate::planner::facts::databases::restores::is_recorded;
-use crate::planner::facts::databases::restores::skip_consent;
-use crate::planner::findings::Checked;
-use crate::planner::findings::Findings;
-use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::refusal::RefusalDraft;
-use db_engine::engine::Topology;
-use db_engine::engine::TopologyPart;
-use db_engine::engine::host;
 use std::collections::BTreeSet;
+
+use db_engine::engine::{Topology, TopologyPart, host};
 use tsinfra_model::backup::cache;
 use tsinfra_model::backup::catalog::BackupSummary;
 use tsinfra_model::backup::task::RestoreTarget;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::stack::BackupRequest;
-use tsinfra_model::stack::BackupSpec;
-use tsinfra_model::stack::DatabaseRestore;
-use tsinfra_model::stack::RestoreSource;
+use tsinfra_model::stack::{BackupRequest, BackupSpec, DatabaseRestore, RestoreSource};
 use tsinfra_model::wording::approximate_duration;
+
+use crate::planner::facts::databases::restores::{
+    ClusterRestore, cluster_restore, is_recorded, skip_consent,
+};
+use crate::planner::findings::{Checked, Findings, RefusalDraft};
+use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 
 /// Why a cluster's members cannot export or load data now.
 #[derive(Debug, thiserror::Error)]

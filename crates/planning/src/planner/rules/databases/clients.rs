@@ -5,6 +5,7 @@ use tsinfra_model::names;
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{ExposeKind, Pool};
 
+use crate::desired::services::network_policy;
 use crate::desired::{members, services};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
@@ -75,6 +76,22 @@ pub fn warn_outputs(input: &PlanInput<'_>) -> Findings {
                  Outputs do not follow a rename or --namespace. Replace the output with that host."
             ));
         }
+    }
+    found
+}
+
+pub fn warn_new_network_policy(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let key = network_policy::key(input.stack, cluster.declared);
+    if let Some(key) = key.filter(|key| !input.observed.objects.contains_key(key))
+        && cluster.pools.iter().any(|pool| pool.live.is_some())
+    {
+        let warning = format!(
+            "Warning: the new NetworkPolicy causes downtime for every client of {} that `network_policy.clients` does not \
+             list. Check the list before you apply.",
+            cluster.address
+        );
+        found.note_for([&key], warning);
     }
     found
 }

@@ -7,9 +7,8 @@ use tsinfra_model::stack::Stack;
 use tsinfra_model::wording::{capitalized, count, summarize_names};
 
 use crate::planner::facts::databases::locations::Locations;
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft, consent_flags};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::{RefusalDraft, consent_flags};
 
 /// The `--consent` address that allows a cluster's replicas to share a node or a zone.
 pub fn consent_address(stack: &Stack, cluster: &str, domain: FailureDomain) -> String {

@@ -1,28 +1,27 @@
-//! Defers database changes that cannot be made now, and warns about a database's configuration.
+//! Finds the changes that a database needs, defers those that cannot be made now, and warns about
+//! its configuration.
 
-use crate::planner::facts::objects::differences::any_restarts_members;
-use crate::planner::findings::Checked;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::rules::databases::secret_settings;
-use db_engine::engine::Unsupported;
 use std::collections::BTreeSet;
-use tsinfra_model::plan::rule::Rule;
 
 use db_engine::cluster::ClusterSpec;
 use db_engine::database_change::{DatabaseChange, DatabaseCondition};
 use db_engine::drivers::driver;
-use db_engine::engine::{MemberState, Topology, TopologyMember, host};
+use db_engine::engine::{MemberState, Topology, TopologyMember, Unsupported, host};
+use db_engine::statement::Statement;
+use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::stack::nearest::nearest;
 use tsinfra_model::wording::summarize_names;
 
-use crate::desired::{DesiredPool, members};
+use crate::desired::{DesiredPool, members, secret_settings};
+use crate::planner::facts;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::members::{future_member, with_future_members};
+use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::ownership;
-use crate::planner::facts::{self};
-use crate::planner::findings::{Changes, Findings};
+use crate::planner::findings::{Changes, Checked, Findings};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 
 /// Returns the database changes that are safe to make now. These changes are left to the next plan:
 ///
@@ -222,7 +221,7 @@ pub fn pending_changes(
 ) -> Checked<Vec<DatabaseChange>> {
     let mut findings = Findings::default();
     let due = cluster.engine.pending_changes(spec, seeds, topology);
-    let from_secrets = || secret_settings::pending_changes(cluster.declared, topology);
+    let from_secrets = || secret_setting_changes(cluster.declared, topology);
     let changes = due.and_then(|changes| Ok([changes, from_secrets()?].concat()));
     let refuse = |refused: Vec<Unsupported>| {
         for unsupported in refused {
@@ -230,4 +229,46 @@ pub fn pending_changes(
         }
     };
     Checked { value: changes.map_err(refuse).ok(), findings }
+}
+
+/// Returns a change for each setting that differs from its Secret.
+///
+/// # Errors
+///
+/// Fails if the running release does not have one of the settings.
+fn secret_setting_changes(
+    cluster: &Cluster,
+    topology: &Topology,
+) -> Result<Vec<DatabaseChange>, Vec<Unsupported>> {
+    let mut changes = Vec::new();
+    for (name, secret) in secret_settings::for_statements(cluster) {
+        let current =
+            topology.settings.iter().find(|(setting, _)| setting.eq_ignore_ascii_case(&name));
+        if current.is_none() && !topology.version.is_empty() && !topology.settings.is_empty() {
+            let reason =
+                format!("{} {} has no setting `{name}`", cluster.engine.title(), topology.version);
+            return Err(vec![Unsupported::new(
+                reason,
+                "correct the setting's name, or remove the setting",
+            )]);
+        }
+        let (name, value) = (current.map_or(&name, |(name, _)| name), secret.to_string());
+        let start = driver(cluster.engine).setting_statement(&cluster.version, name);
+        let Some(start) = start.filter(|_| current.is_none_or(|(_, current)| *current != value))
+        else {
+            continue;
+        };
+        changes.push(DatabaseChange {
+            name: format!("setting/{name}"),
+            title: format!(
+                "set `{name}` to the value of key `{}` in Secret `{}`",
+                secret.key, secret.secret
+            ),
+            reason: "its value differs from the Secret, or the Secret cannot be read".to_owned(),
+            member: None,
+            statement: Some(Statement::change(start).secret(&secret)),
+            condition: DatabaseCondition::SettingApplied { setting: name.clone(), value },
+        });
+    }
+    Ok(changes)
 }

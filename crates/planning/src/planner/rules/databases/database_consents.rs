@@ -10,9 +10,8 @@ use tsinfra_model::stack::Cluster;
 
 use crate::planner::facts::membership::forced_removal;
 use crate::planner::facts::objects::ownership;
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 
 /// Refuses to shorten a database's retention or reduce its replicas without `--consent`. Include in `changes` those deferred to
 /// the next plan, because `apply` runs that plan with the same consents.

@@ -1,6 +1,5 @@
 //! Checks for unusable credentials, default passwords and unprotected databases.
 
-use crate::planner::facts::objects::differences::any_restarts_members;
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
 use db_engine::engine::Login;
@@ -13,6 +12,7 @@ use tsinfra_model::stack::{Cluster, ExposeKind, Stack};
 
 use crate::desired::certificates;
 use crate::desired::members::password;
+use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;

@@ -9,10 +9,9 @@ use tsinfra_model::observed::replication::variable;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::planner::facts::databases::versions;
-use crate::planner::findings::{Changes, Findings};
+use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules;
 
 /// Refuses database releases that cannot work. Warns about releases newer than tsinfra supports, and risky env var changes.

@@ -1,14 +1,10 @@
 //! Refusals and warnings about asynchronous replication (safety rule 16).
 
-use crate::planner::facts::membership::members::pool_bytes;
-use crate::planner::findings::Checked;
-use db_engine::database_change::DatabaseChange;
-use db_engine::engine::MemberState;
-use db_engine::engine::Topology;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::{Durability, Role};
-use db_engine::engine::{LagSource, host};
+use db_engine::database_change::DatabaseChange;
+use db_engine::engine::{LagSource, MemberState, Topology, host};
 use db_engine::replication::UNMETERED_WAIT;
 use tsinfra_model::observed::replication::{durability, lag_source};
 use tsinfra_model::plan::rule::Rule;
@@ -18,11 +14,11 @@ use tsinfra_model::wording::summarize_names;
 use crate::desired::members;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::{describe_unrepaired, lag, unrepaired};
-use crate::planner::findings::Findings;
+use crate::planner::facts::membership::members::pool_bytes;
+use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::pool::PoolModel;
-use crate::planner::refusal::RefusalDraft;
 
 /// Warns about or refuses steps that could lose rows, in every cluster that replicates asynchronously.
 pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {

@@ -1,6 +1,5 @@
 //! Reports for each changed setting of a running cluster whether it restarts members.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::database_change::DatabaseCondition;
@@ -16,6 +15,7 @@ use crate::planner::facts::membership::members::{has_old_template, online_settin
 use crate::planner::facts::objects::differences::{is_in_template, restarts_members};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 
 #[derive(Default)]
 struct SettingEffect {

@@ -1,6 +1,5 @@
 //! Refuses unsupported upgrades and downgrades.
 
-use crate::planner::model::pool::PoolModel;
 use db_engine::cluster::{VolumeContent, version_numbers};
 use db_engine::drivers::driver;
 use db_engine::engine::UpgradeError;
@@ -10,10 +9,10 @@ use tsinfra_model::stack::Cluster;
 
 use crate::planner::facts::databases::versions;
 use crate::planner::facts::membership::retired_pools;
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
-use crate::planner::refusal::RefusalDraft;
+use crate::planner::model::pool::PoolModel;
 
 /// Checks an upgrade that restarts all members at once. The downtime requires consent, and no members may be added or removed.
 pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {

@@ -1,22 +1,19 @@
 //! Refuses to move a member off a node while its cluster is not ready for the move.
 
+use db_engine::engine::Topology;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::wording::summarize_names;
+
 use crate::planner::facts::membership::departures::ShrinkingPool;
-use crate::planner::facts::membership::removal::DepartingMember;
-use crate::planner::facts::membership::removal::DepartureError;
-use crate::planner::facts::membership::residents::Resident;
-use crate::planner::facts::membership::residents::VacatedNode;
-use crate::planner::findings::Checked;
-use crate::planner::findings::Findings;
+use crate::planner::facts::membership::removal::{DepartingMember, DepartureError};
+use crate::planner::facts::membership::residents::{Resident, VacatedNode};
+use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::maintenance::vacating::cordon_command;
 use crate::planner::rules::membership::departures;
 use crate::planner::rules::membership::forced_removals::FIX_RESCHEDULE;
 use crate::planner::rules::membership::replacements::describe_outage;
-use db_engine::engine::Topology;
-use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::wording::summarize_names;
 
 /// Plans the drain of a member that has a local volume on the node.
 pub fn check_drain(

@@ -10,10 +10,9 @@ use tsinfra_model::wording::summarize_names;
 
 use crate::planner::facts::membership::live_pools::LivePool;
 use crate::planner::facts::objects::ownership;
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::replacements::describe_outage;
 use crate::planner::rules::storage::lost_claims;
 

@@ -1,14 +1,10 @@
 //! Refusals and advice for members whose Kubernetes node has failed.
 
-use crate::planner::facts::membership::dead_member::lost_members;
-use crate::planner::facts::objects::differences::any_restarts_members;
-use crate::planner::model::cluster::ClusterModel;
-use db_engine::engine::host;
 use std::collections::BTreeMap;
 
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
-use db_engine::engine::MemberState;
+use db_engine::engine::{MemberState, host};
 use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::remedy::MemberFix;
@@ -20,18 +16,19 @@ use tsinfra_model::wording;
 
 use crate::desired::members;
 use crate::planner::facts::membership::dead_member::{
-    DeadMember, ReplacementStatus, is_skipped_by_scale_out,
+    DeadMember, ReplacementStatus, is_skipped_by_scale_out, lost_members,
 };
 use crate::planner::facts::membership::seed;
+use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::nodes::{
-    PodNodeState, has_node_local_volumes, is_lost_with_node, node_state, {self},
+    PodNodeState, has_node_local_volumes, is_lost_with_node, node_state,
 };
-use crate::planner::facts::objects::ownership;
-use crate::planner::findings::{Changes, Findings};
+use crate::planner::facts::objects::{nodes, ownership};
+use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::member::MemberModel;
 use crate::planner::model::pool::PoolModel;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::forced_removals::FIX_RESCHEDULE;
 use crate::planner::rules::membership::replacements;
 

@@ -6,7 +6,7 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::wording;
 
 use crate::planner::facts::membership::forced_removal::ForcedRemoval;
-use crate::planner::refusal::{RefusalDraft, consent_flags};
+use crate::planner::findings::{RefusalDraft, consent_flags};
 
 /// The fix for a member on a failed node whose volume is not tied to that node.
 pub const FIX_RESCHEDULE: &str = "delete the failed Node object or taint it with node.kubernetes.io/out-of-service, so that Kubernetes \

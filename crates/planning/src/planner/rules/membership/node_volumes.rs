@@ -11,12 +11,10 @@ use crate::planner::facts::storage::free_volumes;
 use crate::planner::facts::storage::free_volumes::available::{
     AvailableVolumes, NodeVolumes, take_smallest,
 };
-use crate::planner::facts::storage::free_volumes::node_capacity::{
-    NodeCapacity, {self},
-};
-use crate::planner::findings::Findings;
+use crate::planner::facts::storage::free_volumes::node_capacity;
+use crate::planner::facts::storage::free_volumes::node_capacity::NodeCapacity;
+use crate::planner::findings::{Findings, RefusalDraft, consent_flags};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::{RefusalDraft, consent_flags};
 
 /// Refuses new members if no single node has all the local volumes that they need. Earlier checks cover the overall totals.
 pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {

@@ -1,6 +1,5 @@
 //! Refuses restarts that would take too many members offline at once.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::engine::{MemberState, Topology, TopologyMember, host};
@@ -19,10 +18,10 @@ use crate::planner::facts::objects::differences;
 use crate::planner::facts::objects::nodes::why_unschedulable;
 use crate::planner::facts::storage::directories;
 use crate::planner::facts::storage::directories::find_node;
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::pool::PoolModel;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::node_volumes::describe_rejection;
 use crate::planner::rules::membership::{node_fit, replacements};
 use crate::planner::rules::storage::terminating_claims;

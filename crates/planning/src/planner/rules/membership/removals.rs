@@ -1,15 +1,13 @@
 //! Refusals and warnings for members that cannot be removed, or not yet.
 
-use crate::planner::facts::objects::differences::any_restarts_members;
 use db_engine::cluster::Role;
 use db_engine::drivers::{driver, terms_for_member};
 use db_engine::placement::evacuate::EvacuationError;
 use serde_json::Value;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::Change;
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::plan::{ChangeOperation, FieldChange};
+use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 use tsinfra_model::wording::{bytes as size, count};
 
 use crate::desired::DesiredPool;
@@ -17,11 +15,11 @@ use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartingMember;
 use crate::planner::facts::membership::retired_pools;
-use crate::planner::findings::{Changes, Findings};
+use crate::planner::facts::objects::differences::any_restarts_members;
+use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::pool::PoolModel;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::departures;
 
 const NO_SPACE_FIX: &str =

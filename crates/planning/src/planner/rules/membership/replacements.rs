@@ -1,20 +1,18 @@
 //! Explains why a lost member cannot be replaced.
 
-use crate::planner::facts::membership::seed;
-use crate::planner::facts::storage::free_volumes::node_capacity;
-use crate::planner::findings::Checked;
-use crate::planner::findings::Findings;
+use std::collections::BTreeSet;
+
 use db_engine::cluster::Role;
 use db_engine::engine::host;
-use std::collections::BTreeSet;
-use tsinfra_model::k8s::object::LABEL_FORCE_REMOVED;
-use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::plan::rule::Rule;
 
 use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementError};
+use crate::planner::facts::membership::seed;
+use crate::planner::facts::storage::free_volumes::node_capacity;
+use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::model::pool::PoolModel;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::forced_removals::{FIX_RESCHEDULE, data_loss_refusal};
 
 pub fn refusal(

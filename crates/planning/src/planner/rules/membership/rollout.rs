@@ -1,7 +1,5 @@
 //! Notes and warnings about rolling restarts that are planned, incomplete or deferred.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use db_engine::cluster::Role;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::names;
@@ -13,6 +11,8 @@ use crate::desired::{DesiredCluster, DesiredPool};
 use crate::planner::facts::membership::members;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 
 /// Reports the number of ready members for each pool whose rollout is incomplete.
 pub fn note_unready_members(input: &PlanInput<'_>, cluster: &DesiredCluster) -> Findings {

@@ -10,7 +10,7 @@ use tsinfra_model::wording::replica_count;
 
 use crate::desired::{DesiredCluster, labels, members, seed};
 use crate::planner::facts::databases::database;
-use crate::planner::facts::membership::bootstrap;
+use crate::planner::facts::membership::seed::seeds_are_stopped;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
@@ -29,7 +29,7 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
         // No database responds, so a destroy deletes nothing that belongs to a different one.
         let is_lost = is_uninitialized
             && input.purpose() != PlanPurpose::Destroy
-            && !bootstrap::seeds_are_stopped(input, cluster);
+            && !seeds_are_stopped(input, cluster);
         if is_lost && let Some(known) = database::stored_id(input, name) {
             found.block(
                 input.stack.cluster_address(name),

@@ -12,10 +12,9 @@ use tsinfra_model::wording::{count, summarize_names};
 use crate::desired::spread::constraints::{ZoneShares, is_applied, selected_zone};
 use crate::desired::spread::layout::{PoolLayout, domain};
 use crate::desired::spread::report;
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::model::pool::PoolModel;
-use crate::planner::refusal::RefusalDraft;
 
 /// Refuses to add `spread`, or new members, to a pool that cannot be spread. An unchanged pool is never refused, so that an outage
 /// does not block other changes.

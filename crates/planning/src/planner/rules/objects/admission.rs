@@ -1,17 +1,19 @@
 //! Checks that Kubernetes admits a plan's new pods. Kubernetes accepts a StatefulSet even if it rejects the pods later, so one
 //! pod of each affected pool gets a dry run.
 //!
-//! A ResourceQuota still counts the pods that a restart replaces, so the `quota` module rechecks a rejection without them.
+//! A ResourceQuota still counts the pods that a restart replaces, so a rejection is checked again without them.
 
-pub mod quota;
-pub mod fix;
+use std::collections::BTreeMap;
 
-use serde_json::json;
+use db_engine::cluster::EngineKind;
+use db_engine::drivers::driver;
+use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::k8s::views::StatefulSetView;
+use tsinfra_model::k8s::views::{ContainerView, PodView, StatefulSetView};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Stack;
+use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::world::{DryRunRequest, Preview};
 
 use crate::desired::pod::member_pod;
@@ -19,7 +21,6 @@ use crate::desired::{Desired, DesiredObject};
 use crate::planner::facts::objects::ownership::can_modify;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
-use crate::planner::rules::objects::admission::quota::EXCEEDED;
 
 /// A placeholder owner UID for a StatefulSet that does not exist yet. A dry run never stores it.
 const PLACEHOLDER_UID: &str = "00000000-0000-0000-0000-000000000000";
@@ -65,7 +66,7 @@ impl PoolWithNewPods<'_> {
         } else {
             Vec::new()
         };
-        if quota::fits_after_restart(why, &present, pool.replicas()) {
+        if fits_after_restart(why, &present, pool.replicas()) {
             return;
         }
         if why.contains(EXCEEDED) && may_free_quota(input, self.set) {
@@ -80,7 +81,7 @@ impl PoolWithNewPods<'_> {
             &pool.address,
             Rule::Refused,
             format!("Kubernetes would reject the pods of this pool: {why}"),
-            fix::for_rejection(why, pool.cluster.engine, &input.stack.namespace),
+            fix_for_rejection(why, pool.cluster.engine, &input.stack.namespace),
         );
     }
 }
@@ -155,4 +156,120 @@ fn may_free_quota(input: &PlanInput<'_>, set: &ObjectKey) -> bool {
             let members = wanted.and_then(|object| StatefulSetView(&object.manifest).replicas());
             members.unwrap_or(0) < live.as_set().replicas().unwrap_or(0)
         })
+}
+
+/// The start of the API server's quota error. The quota's name follows, then the requested, used and limited amounts by resource
+/// (`pkg/admission/plugin/resourcequota/controller.go` in k8s.io/apiserver 0.36.3).
+const EXCEEDED: &str = "exceeded quota: ";
+
+/// True if `why` is a quota error that disappears when `members` new pods replace the `present` pods one at a time. Also true if
+/// the error's amounts cannot be parsed, because a restart normally needs no extra quota.
+fn fits_after_restart(why: &str, present: &[&LiveObject], members: u32) -> bool {
+    let Some((_, message)) = why.split_once(EXCEEDED).filter(|_| !present.is_empty()) else {
+        return false;
+    };
+    let Some([requested, used, limited]) = amounts(message) else { return true };
+    limited.iter().all(|(resource, limit)| {
+        let amount_in =
+            |amounts: &BTreeMap<&str, u128>| amounts.get(resource).copied().unwrap_or(0);
+        let freed = present.iter().map(|pod| pod_usage(&pod.value, resource));
+        let min_freed = freed.clone().min().unwrap_or(0);
+        let after_one = (amount_in(&used) + amount_in(&requested)).saturating_sub(min_freed);
+        let all = amount_in(&used) + amount_in(&requested) * u128::from(members);
+        after_one.max(all.saturating_sub(freed.sum())) <= *limit
+    })
+}
+
+/// Parses the requested, used and limited amounts from a ResourceQuota error, by resource, in thousandths of a unit.
+fn amounts(message: &str) -> Option<[BTreeMap<&str, u128>; 3]> {
+    let (_, message) = message.split_once(", requested: ")?;
+    let (requested, message) = message.split_once(", used: ")?;
+    let (used, limited) = message.split_once(", limited: ")?;
+    Some([
+        parse_resource_list(requested)?,
+        parse_resource_list(used)?,
+        parse_resource_list(limited)?,
+    ])
+}
+
+fn parse_resource_list(list: &str) -> Option<BTreeMap<&str, u128>> {
+    let amounts = list.split(',').map(|entry| {
+        let (resource, amount) = entry.split_once('=')?;
+        Some((resource, amount.parse::<Quantity>().ok()?.milli().into()))
+    });
+    amounts.collect()
+}
+
+/// A pod's usage of a quota resource, in thousandths. Init containers other than sidecars finish before the main containers
+/// start.
+fn pod_usage(pod: &Value, resource: &str) -> u128 {
+    if matches!(resource, "pods" | "count/pods") {
+        return 1000;
+    }
+    let (kind, name) = match resource.split_once('.') {
+        Some((kind @ ("requests" | "limits"), name)) => (kind, name),
+        _ => ("requests", resource),
+    };
+    let container_usage = |container: ContainerView<'_>| -> u128 {
+        let amount = container.resource(kind, name);
+        amount
+            .and_then(|amount| amount.parse::<Quantity>().ok())
+            .map_or(0, |amount| amount.milli().into())
+    };
+    let (sidecars, init_containers): (Vec<_>, Vec<_>) = PodView(pod)
+        .init_containers()
+        .partition(|container| container.restart_policy() == Some("Always"));
+    let run: u128 = PodView(pod).containers().chain(sidecars).map(container_usage).sum();
+    init_containers.into_iter().map(container_usage).fold(run, u128::max)
+}
+
+fn fix_for_rejection(why: &str, engine: EngineKind, namespace: &str) -> String {
+    let mentions = |words: &[&str]| words.iter().any(|word| why.contains(word));
+    if mentions(&[EXCEEDED]) {
+        format!(
+            "reduce the pool's `resources`, or request a larger quota for namespace `{namespace}`"
+        )
+    } else if mentions(&["must specify "]) {
+        format!(
+            "add the missing defaults to a LimitRange in namespace `{namespace}`, or use a different `namespace`"
+        )
+    } else if mentions(&[" usage per ", " limit to request ratio per "]) {
+        format!(
+            "set the pool's `resources` within the LimitRange of namespace `{namespace}`, or change the LimitRange"
+        )
+    } else if mentions(&["violates PodSecurity "]) {
+        format!(
+            "relax the pod-security.kubernetes.io/enforce label on namespace `{namespace}`, or use a different \
+             `namespace`"
+        )
+    } else if mentions(&["seccomp may not be set"]) {
+        "set `pod = { seccomp = false }`, because the ServiceAccount's SCC allows no seccomp profile".to_owned()
+    } else if mentions(&["runAsUser", "runAsGroup", "fsGroup", "security context constraint"]) {
+        user_id_fix(engine)
+    } else if mentions(&["service account", "serviceaccount"]) {
+        "create the ServiceAccount, or select a different one with `pod = { service_account = \"...\" }`"
+            .to_owned()
+    } else if mentions(&["PriorityClass"]) {
+        "create the PriorityClass, or select a different one with `pod = { priority_class = \"...\" }`"
+            .to_owned()
+    } else {
+        "change the key that the error refers to, such as `pod`, `image` or `resources`, or contact your Kubernetes \
+         administrator"
+            .to_owned()
+    }
+}
+
+fn user_id_fix(engine: EngineKind) -> String {
+    let runs_as = "`pod = { service_account = \"...\" }`";
+    if driver(engine).info().image_needs_root {
+        format!(
+            "the image must run as root. Select a ServiceAccount that allows this with {runs_as}. For \
+                 OpenShift's `anyuid` SCC, also set `seccomp = false` in `pod`"
+        )
+    } else {
+        format!(
+            "set `pod = {{ user = \"platform\" }}` so that the platform assigns the user ID, or select a \
+             ServiceAccount that allows the configured user ID with {runs_as}"
+        )
+    }
 }

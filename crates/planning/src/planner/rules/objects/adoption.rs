@@ -1,15 +1,15 @@
 //! Refusals for `adopt` and `forget`.
 
-use crate::desired::unattended;
 use std::collections::BTreeSet;
-use tsinfra_model::plan::selection::Address;
 
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::FieldChange;
 use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::selection::Address;
 use tsinfra_model::world::Preview;
 
+use crate::desired::unattended;
 use crate::planner::facts::objects::{ownership, recreation};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;

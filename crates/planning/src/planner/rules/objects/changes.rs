@@ -1,6 +1,5 @@
 //! Compares each desired object with the live object, and returns a change or a refusal.
 
-use crate::planner::facts::objects::differences::any_restarts_members;
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
 use tsinfra_model::observed::LiveObject;
@@ -14,16 +13,13 @@ use crate::desired::DesiredObject;
 use crate::planner::facts::membership::members::online_settings;
 use crate::planner::facts::membership::{dead_member, orphans};
 use crate::planner::facts::objects::differences::{
-    is_in_template, restarts_members, {self},
+    any_restarts_members, is_in_template, restarts_members,
 };
-use crate::planner::facts::objects::{field_managers, ownership, recreation};
-use crate::planner::facts::storage::expansion::{
-    SizeChange, {self},
-};
-use crate::planner::facts::storage::renamed_tiers;
-use crate::planner::findings::{Changes, Findings};
+use crate::planner::facts::objects::{differences, field_managers, ownership, recreation};
+use crate::planner::facts::storage::expansion::SizeChange;
+use crate::planner::facts::storage::{expansion, renamed_tiers};
+use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::{quorum, shape};
 use crate::planner::rules::objects::immutable::FIX_BOOTSTRAP_POOL;
 use crate::planner::rules::objects::{immutable, reasons, refused};

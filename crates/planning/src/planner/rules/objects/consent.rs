@@ -13,9 +13,8 @@ use crate::planner::facts::membership::{dead_member, forced_removal};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims::DeletionEffect;
 use crate::planner::facts::storage::{claims, free_volumes};
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 
 /// Warns about `--consent` arguments that have no effect on the plan, because they are probably typos.
 pub fn warn_unused(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {

@@ -1,4 +1,5 @@
-//! Checks that a foreign cluster is the one that the stack describes, and that its previous owner can be disarmed.
+//! Rules for a cluster that another tool created: it must be the one that the stack describes, and
+//! its previous owner must be disarmed.
 
 mod layout;
 
@@ -6,18 +7,17 @@ use std::collections::BTreeSet;
 
 use db_engine::drivers::driver;
 pub use layout::dry_run_key;
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::observed::foreign::owners::{
-    PreviousOwner, {self},
-};
-use tsinfra_model::observed::{DatabaseView, foreign};
+use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey, claim_templates};
+use tsinfra_model::observed::foreign::owners::PreviousOwner;
+use tsinfra_model::observed::foreign::{has_image_word, owners};
+use tsinfra_model::observed::{DatabaseView, LiveObject, foreign};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::{Cluster, Pool};
+use tsinfra_model::wording::summarize_names;
 
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
-use crate::planner::refusal::RefusalDraft;
 
 const IMPORT_AGAIN: &str = "run `tsinfra import` again, and apply the stack before you change it";
 
@@ -186,4 +186,36 @@ pub fn check_recorded(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
         ));
     }
     found
+}
+
+pub fn warn_second_cluster(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    if cluster.declared.restore.is_some() || cluster.pools.iter().any(|pool| pool.live.is_some()) {
+        return found;
+    }
+    let engine = cluster.declared.engine;
+    let sets = input.observed.of_kind(Kind::StatefulSet).filter(|(key, live)| {
+        live.label(LABEL_STACK).is_none()
+            && !live.is_terminating()
+            && !input.desired.objects.contains_key(key)
+            && runs_database(live, driver(engine).info().image_words)
+    });
+    let names: Vec<&str> = sets.map(|(key, _)| key.name.as_str()).collect();
+    if !names.is_empty() {
+        let warning = format!(
+            "Warning: {} already runs in this namespace, and no stack manages it (StatefulSet {}). This plan does not take it over: \
+             it creates {} as a second cluster, without that data. To take it over instead, run `tsinfra import`.",
+            engine.title(),
+            summarize_names(&names),
+            cluster.address
+        );
+        found.note_for(cluster.sets(), warning);
+    }
+    found
+}
+
+/// True if a StatefulSet has volumes, and an image whose repository path contains one of `words`.
+fn runs_database(set: &LiveObject, words: &[&str]) -> bool {
+    let mut images = set.as_set().template().containers().filter_map(|container| container.image());
+    !claim_templates(&set.value).is_empty() && images.any(|image| has_image_word(image, words))
 }

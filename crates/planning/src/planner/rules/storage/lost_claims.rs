@@ -12,8 +12,8 @@ use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::facts::storage::missing_volumes::{IncompleteMember, has_stateful_set};
 use crate::planner::facts::storage::retained_data::{is_wipeable, previous_volume};
+use crate::planner::findings::{RefusalDraft, consent_flags};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::{RefusalDraft, consent_flags};
 
 pub fn missing_claim_refusal(member: &IncompleteMember, input: &PlanInput<'_>) -> RefusalDraft {
     let IncompleteMember { pod, kept, missing, .. } = member;

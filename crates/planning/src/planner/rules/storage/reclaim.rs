@@ -1,16 +1,15 @@
 //! Refuses to lose data through the reclaim policy of a volume (safety rule 7).
 
-use crate::planner::facts::storage::claims;
-use crate::planner::findings::Findings;
-use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
-use tsinfra_model::k8s::object::LABEL_TIER;
-use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::k8s::object::{LABEL_TIER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::PlanPurpose;
 use tsinfra_model::plan::actions::volume::held_claim_uid;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Reclaim;
+
+use crate::planner::facts::storage::claims;
+use crate::planner::findings::{Findings, RefusalDraft};
+use crate::planner::input::PlanInput;
 
 /// Requires consent to change the `reclaim` of the tier with the address `tier` to `delete`.
 pub fn check_change_to_delete(input: &PlanInput<'_>, tier: &str) -> Findings {

@@ -1,12 +1,15 @@
 //! Detects PVCs left over from an earlier cluster or member, before a pod mounts them.
 
 use db_engine::cluster::Role;
-use tsinfra_model::k8s::object::{ANNOTATION_DATABASE, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK};
+use tsinfra_model::k8s::object::{
+    ANNOTATION_DATABASE, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK, ObjectKey,
+};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::summarize_names;
 
+use crate::desired::DesiredPool;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::{deleted_members, members, missing_seed, orphans};
 use crate::planner::facts::storage::{claims, missing_volumes};
@@ -199,4 +202,23 @@ fn check_missing_seed_claim(
         ),
         format!("{restore_help}. Alternatively, delete all PVCs of the cluster if you do not need their data"),
     );
+}
+
+/// Refuses a member that was dropped from the database and still has its old data, which prevents it from rejoining.
+pub fn refuse_dropped_member(pool: &DesiredPool, pod: &ObjectKey, claim: &ObjectKey) -> Findings {
+    let mut found = Findings::default();
+    found.block(
+        pod,
+        Rule::StaleClaim,
+        format!(
+            "the pod is Ready, but this {} was dropped from the database. The member's old data on {} prevents it from \
+             rejoining",
+            pool.title, claim.name
+        ),
+        format!(
+            "if you do not need that data, delete {claim} and then {pod}. The pod then starts empty, as a new {}",
+            pool.title
+        ),
+    );
+    found
 }

@@ -5,12 +5,12 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::{count, summarize_names};
 
 use crate::desired::certificates;
+use crate::planner::facts::storage::stranded;
 use crate::planner::facts::storage::stranded::{
-    RebindGap, StrandedCluster, StrandedVolume, consent, volume_consent, {self},
+    RebindGap, StrandedCluster, StrandedVolume, consent, volume_consent,
 };
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 
 const REBIND: &str = "rebind";
 const REBIND_INCOMPLETE: &str = "rebind-incomplete";

@@ -7,14 +7,12 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::{Pool, Reclaim, Tier, TierKind};
 use tsinfra_model::wording::count;
 
-use crate::desired::storage::{
-    policy, {self},
-};
+use crate::desired::storage;
+use crate::desired::storage::policy;
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::facts::storage::free_volumes::tier_volumes::TierVolumes;
-use crate::planner::findings::{Changes, Findings};
+use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::storage::released_volumes;
 
 /// Checks that each local tier has a volume without old data for every member.

@@ -1,6 +1,5 @@
 //! A sequence of backup steps, from the start of their Jobs to the deletion of those Jobs.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use tsinfra_model::backup::job::{DEADLINE_SECONDS, inherited_spec};
@@ -13,6 +12,7 @@ use tsinfra_model::wording::summarize_names;
 use crate::desired::pod::images;
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 
 pub struct TaskChain<'a> {
     /// The address of the backup, or of the restored cluster.

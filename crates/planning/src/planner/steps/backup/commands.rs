@@ -1,6 +1,5 @@
 //! Plans the backup commands. Their plans ignore all other differences from the stack.
 
-use crate::planner::rules::databases::backups;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::backup::task::BackupTask;
@@ -11,6 +10,7 @@ use super::chain::TaskChain;
 use super::{create, restore};
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::backups;
 
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupRequest) {
     let names = match request {

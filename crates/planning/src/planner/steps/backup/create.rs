@@ -1,6 +1,5 @@
 //! Plans one backup: the cut, the upload, the manifest and retention.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use tsinfra_model::backup::catalog::BackupSummary;
@@ -15,6 +14,7 @@ use super::chain::TaskChain;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 
 /// Adds the steps of a backup, and returns the last one.
 pub fn steps(

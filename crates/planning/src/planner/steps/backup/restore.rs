@@ -3,9 +3,6 @@
 //! The state records a restore until it is verified. The client Service of a restored cluster is created last, so a cluster that
 //! has the Service is never restored again.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::rules::databases::backups;
-use crate::planner::rules::databases::backups::RestoreRequest;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -19,6 +16,9 @@ use crate::desired::services;
 use crate::planner::draft::{PlanDraft, create_id};
 use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::rules::databases::backups;
+use crate::planner::rules::databases::backups::RestoreRequest;
 use crate::planner::steps::waits;
 
 /// Plans the restore of a whole cluster after the steps in `after`. Returns the step that admits clients, and the step that it must

@@ -1,7 +1,6 @@
 //! Relates the risky steps of a plan to the backups of their cluster: shows the age of those backups, and takes one first if the
 //! stack sets `before_risky_steps`.
 
-use crate::planner::rules::databases::backups;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::backup::task::BackupTask;
@@ -13,6 +12,7 @@ use tsinfra_model::plan::step::{Action, Risk, StepId};
 use super::create;
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
+use crate::planner::rules::databases::backups;
 
 /// The steps of one cluster that change something, and the objects of those that cannot be undone.
 #[derive(Default)]

@@ -3,8 +3,6 @@
 //!
 //! A password change runs first. Starting members get the new password, and the TDengine image exits if the database rejects it.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::{DatabaseChange, DatabaseCondition, SPLIT};
@@ -18,6 +16,8 @@ use tsinfra_model::stack::Cluster;
 use crate::desired::members;
 use crate::planner::draft::{PlanDraft, create_id};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::rules::databases::{database, database_consents};
 use crate::planner::rules::{self};
 use crate::planner::steps::restart::handover;

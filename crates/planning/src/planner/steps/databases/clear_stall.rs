@@ -1,6 +1,5 @@
 //! Clears stalled replication: one step lowers the size of WAL files for a moment, and the next step restores it.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::engine::{Topology, host};
@@ -10,6 +9,7 @@ use tsinfra_model::stack::Repair;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::{Lag, lag};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::steps::databases::change_database;
 
 /// How long the WAL file size stays lowered, in seconds. IoTDB 2.0.1-beta resumed stalled replication within 3 s.

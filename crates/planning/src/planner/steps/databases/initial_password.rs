@@ -3,7 +3,6 @@
 //! A new IoTDB cluster starts with the vendor's default password, so its password is set once its members have joined. The client
 //! Service is created last. After an interruption, the missing Service shows that the password step may still be due.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -15,6 +14,7 @@ use crate::desired::services;
 use crate::planner::draft::{PlanDraft, create_id, update_id};
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::steps::databases::change_database::{
     login_id, {self},
 };

@@ -1,9 +1,5 @@
 //! The plan of `tsinfra repair`: it copies every row of some region groups to every replica, and applies nothing else.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::rules::databases::replication;
-use crate::planner::rules::databases::replication::ReplicaRepair;
-use crate::planner::steps::waits;
 use std::collections::BTreeSet;
 
 use db_engine::engine::host;
@@ -14,7 +10,11 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::facts::membership::{durations, members};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::rules::databases::replication;
+use crate::planner::rules::databases::replication::ReplicaRepair;
 use crate::planner::steps::databases::change_database;
+use crate::planner::steps::waits;
 use crate::planner::timeouts::IDLE_TIMEOUT_SECONDS;
 
 /// Adds the repair of the `named` pods and of every member with a recorded unclean stop.

@@ -1,7 +1,5 @@
 //! Sends changed settings to the members that keep running, with one statement for each member.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use tsinfra_model::names;
@@ -13,6 +11,8 @@ use crate::planner::facts::membership::members::{
     online_settings, {self},
 };
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::steps::databases::change_database::login_id;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 

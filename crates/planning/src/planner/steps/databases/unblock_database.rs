@@ -1,9 +1,6 @@
 //! Recovers a database that is unavailable although its pods are Ready. Either members were scaled away, or the elected leader is
 //! stuck. The leader recovers only if its process restarts while all DNS names resolve.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
-use crate::planner::steps::waits;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -16,8 +13,11 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::steps::restart::handover;
 use crate::planner::steps::teardown::remove::expect_same;
+use crate::planner::steps::waits;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
 /// Adds recovery steps for each database that appears stuck, and returns true if it added any. The caller then plans nothing

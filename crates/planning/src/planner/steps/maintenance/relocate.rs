@@ -1,10 +1,6 @@
 //! Moves a member off the node of its local volumes. The member is drained and decommissioned, as in a scale-in. Its PVCs and pod
 //! are then deleted, and Kubernetes creates an empty member with the same name on another node. The old volumes are kept.
 
-use crate::planner::rules::maintenance::relocation;
-use crate::planner::rules::storage::reclaim;
-use crate::planner::steps::replace::lost_volumes;
-use crate::planner::steps::teardown::remove::set_label;
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
@@ -18,10 +14,13 @@ use crate::planner::facts::membership::removal::DepartingMember;
 use crate::planner::facts::membership::residents::{Resident, VACATING};
 use crate::planner::facts::membership::{durations, members};
 use crate::planner::input::PlanInput;
+use crate::planner::rules::maintenance::relocation;
+use crate::planner::rules::storage::reclaim;
+use crate::planner::steps::replace::lost_volumes;
 use crate::planner::steps::replace::lost_volumes::must_delete;
 use crate::planner::steps::scale_in::drain::drain;
 use crate::planner::steps::storage::label_claims;
-use crate::planner::steps::teardown::remove::{delete_step, deletion, keep};
+use crate::planner::steps::teardown::remove::{delete_step, deletion, keep, set_label};
 use crate::planner::steps::waits;
 use crate::planner::timeouts::{
     API_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN,

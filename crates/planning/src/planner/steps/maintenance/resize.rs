@@ -1,6 +1,5 @@
 //! The steps that `stop` and `start` share: scale a StatefulSet, and set or remove its label.
 
-use crate::planner::steps::teardown::remove::set_label;
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::LABEL_STOPPED;
@@ -11,7 +10,7 @@ use tsinfra_model::wording::count;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::live_pools::LivePool;
 use crate::planner::input::PlanInput;
-use crate::planner::steps::teardown::remove::expect_same;
+use crate::planner::steps::teardown::remove::{expect_same, set_label};
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 /// Records a new replica count as a change. Returns the step, for the caller to complete and add.

@@ -1,7 +1,6 @@
 //! Shuts a cluster down: wait for the replicas, mark the pools as stopped, then scale them to zero. Control pools stop last, so that
 //! the other members can report their shutdown.
 
-use crate::planner::steps::waits;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -16,6 +15,7 @@ use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::rules::maintenance::{shutdown, stopped_clusters};
 use crate::planner::rules::membership::failed_members;
+use crate::planner::steps::waits;
 
 const BECAUSE: &str = "you requested a stop";
 

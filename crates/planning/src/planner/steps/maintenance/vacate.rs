@@ -1,7 +1,5 @@
 //! Prepares a cluster for moving its members off a node, and restarts the members whose volumes can follow them.
 
-use crate::planner::rules::maintenance::relocation;
-use crate::planner::steps::restart::handover::RunningMember;
 use std::collections::BTreeSet;
 
 use tsinfra_model::observed::LiveObject;
@@ -15,7 +13,9 @@ use crate::planner::facts::membership::residents::{Resident, VacatedNode};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::member::MemberModel;
+use crate::planner::rules::maintenance::relocation;
 use crate::planner::rules::membership::rollout;
+use crate::planner::steps::restart::handover::RunningMember;
 use crate::planner::steps::restart::{handover, rolling_restart};
 use crate::planner::steps::waits;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;

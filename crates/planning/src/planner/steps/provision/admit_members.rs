@@ -1,6 +1,5 @@
 //! Adds running members to a database that does not list them.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
@@ -13,7 +12,8 @@ use tsinfra_model::plan::step::{Action, Expect, Step, StepName, Until};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::database;
 use crate::planner::input::PlanInput;
-use crate::planner::rules::membership::unlisted_members;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::rules::storage::stale_claims;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
 /// Adds new members to the database, and cancels the decommissioning of members that the stack still declares. Refuses to add a
@@ -56,7 +56,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
             let Some(statement) = engine.admit_member(&address) else { continue };
             // A member ID on the PVC means that the data belongs to a removed member.
             if let Some(claim) = member.claim_with_member_id() {
-                plan.findings.merge(unlisted_members::refuse(pool, &member.key, claim));
+                plan.findings.merge(stale_claims::refuse_dropped_member(pool, &member.key, claim));
                 continue;
             }
             let title = format!("add {} {} to the database", pool.title, member.key.name);

@@ -1,16 +1,16 @@
 //! Bootstraps a cluster that needs an explicit initialization. The first member gets the statement once the whole seed pool has
 //! started.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use tsinfra_model::names;
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName, Until};
 
 use crate::planner::draft::{PlanDraft, create_id, join_id, ready_id, update_id};
-use crate::planner::facts::membership::{bootstrap, durations};
+use crate::planner::facts::membership::{durations, seed};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::steps::waits;
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, IDLE_TIMEOUT_SECONDS};
 
@@ -21,7 +21,7 @@ pub fn steps(
     cluster: &ClusterModel<'_>,
     pool: &PoolModel<'_>,
 ) -> Option<StepId> {
-    let statement = bootstrap::pending_statement(input, cluster)?;
+    let statement = seed::bootstrap_statement(input, cluster)?;
     let (set, replicas) = (&pool.stateful_set, pool.replicas());
     let started = Until::Started { object: set.clone(), replicas };
     let last = match [create_id(set), update_id(set)].into_iter().find(|id| plan.steps.contains(id))

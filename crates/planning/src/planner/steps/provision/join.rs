@@ -1,8 +1,5 @@
 //! Waits until a database lists the members of its pools as running.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::member::MemberModel;
-use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -17,6 +14,9 @@ use crate::planner::facts::databases::database::{
 use crate::planner::facts::membership::members::is_rolled_out;
 use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::member::MemberModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::steps::provision::partial_join::skip_lost_members;
 use crate::planner::steps::waits::{
     wait_rolled_out, {self},

@@ -1,10 +1,5 @@
 //! Waits for only part of a pool, skipping the members on failed nodes, which waiting cannot recover.
 
-use crate::planner::facts::membership::dead_member::lost_members;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::member::MemberModel;
-use crate::planner::model::pool::PoolModel;
-use crate::planner::rules::membership::failed_members;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -16,9 +11,14 @@ use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::database::is_queryable;
 use crate::planner::facts::membership::dead_member;
+use crate::planner::facts::membership::dead_member::lost_members;
 use crate::planner::facts::membership::durations::ready_seconds;
 use crate::planner::facts::objects::nodes;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::member::MemberModel;
+use crate::planner::model::pool::PoolModel;
+use crate::planner::rules::membership::failed_members;
 use crate::planner::steps::waits::{self};
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 

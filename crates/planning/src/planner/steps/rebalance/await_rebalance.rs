@@ -1,7 +1,5 @@
 //! Waits until new members hold their share of the data, for engines that rebalance automatically.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
@@ -12,6 +10,8 @@ use tsinfra_model::wording::count;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::{durations, members};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::steps::waits;
 
 /// Adds a wait for each storage pool that gains members and whose `scale_out` is not `none`.

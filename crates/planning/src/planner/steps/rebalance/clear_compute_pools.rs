@@ -1,8 +1,6 @@
 //! Moves region groups off compute members. IoTDB may place groups on such a member during its startup, or after its status is
 //! manually reset to Running.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use db_engine::engine::host;
@@ -13,6 +11,8 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::shares::PlannedMoves;
 use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::steps::rebalance::move_regions::runnable_moves;
 
 /// Plans the moves that take all region groups off compute members. If the moves cannot run now, adds a note with the reason.

@@ -1,12 +1,12 @@
 //! Applies the stack's migration speed limit before the first region move, and resets it after the last.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
 
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::steps::databases::change_database;
 
 /// Adds steps that set the migration speed limit before `moves` and reset it afterwards. Also resets a limit that an interrupted

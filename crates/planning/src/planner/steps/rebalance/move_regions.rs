@@ -1,8 +1,6 @@
 //! Rebalances region groups onto members with less than their share, if the pool's `scale_out` requests it. tsinfra chooses the
 //! targets. Moves run after all other steps, with the concurrency of `EngineInfo::max_concurrent_moves`.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::ScaleOut;
@@ -26,6 +24,8 @@ use crate::planner::facts::databases::versions;
 use crate::planner::facts::membership::durations::move_seconds;
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::rules::databases::colocation::{Colocation, ColocationCause, consent_address};
 use crate::planner::steps::databases::change_database;
 use crate::planner::steps::waits;

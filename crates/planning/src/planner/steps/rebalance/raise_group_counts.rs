@@ -1,6 +1,5 @@
 //! Adds region groups for new series, for pools with `scale_out = "split"` whose engine cannot split existing groups.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
@@ -15,6 +14,7 @@ use crate::planner::facts::databases::regions::shares::{
 };
 use crate::planner::facts::databases::versions;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::steps::databases::change_database;
 use crate::planner::steps::rebalance::move_regions::last_cluster_steps;
 

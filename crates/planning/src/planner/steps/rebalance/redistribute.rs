@@ -1,7 +1,5 @@
 //! Plans region moves and reports their impact during scale-out and scale-in.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::steps::scale_in::empty_members::EmptyingError;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
@@ -22,10 +20,12 @@ use crate::planner::facts::databases::regions::{
 };
 use crate::planner::facts::membership::{members, retired_pools};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::rules::membership::removals;
 use crate::planner::steps::rebalance::{
     clear_compute_pools, move_regions, raise_group_counts, separate_replicas, split_regions,
 };
+use crate::planner::steps::scale_in::empty_members::EmptyingError;
 use crate::planner::steps::scale_in::{check_removals, empty_members};
 
 /// Predicts which members receive the replicas of the members being removed. Computed before the removal steps are planned.

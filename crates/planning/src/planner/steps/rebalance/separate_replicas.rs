@@ -1,6 +1,5 @@
 //! Moves replicas apart in a cluster with `spread`. IoTDB and TDengine place new replicas without regard to nodes or zones.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
@@ -20,6 +19,7 @@ use crate::planner::facts::databases::regions::shares::PlannedMoves;
 use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE, layout};
 use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::steps::rebalance::move_regions::{last_cluster_steps, runnable_moves};
 
 /// Plans the moves that separate co-located replicas. If the moves cannot run now, adds a note with the reason.

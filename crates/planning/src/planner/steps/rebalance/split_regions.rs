@@ -1,7 +1,6 @@
 //! Splits region groups for pools with `scale_out = "split"` when moving whole groups cannot balance the data. The next plan
 //! moves the halves, because their IDs exist only after the split.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ScaleOut;
@@ -16,6 +15,7 @@ use crate::planner::facts::databases::regions::shares::{
 };
 use crate::planner::facts::membership::durations::drain_seconds;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::rules::databases::colocation::{Colocation, ColocationCause};
 use crate::planner::steps::databases::change_database;
 use crate::planner::steps::rebalance::move_regions::last_cluster_steps;

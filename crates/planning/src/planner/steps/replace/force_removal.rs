@@ -1,6 +1,5 @@
 //! Force-removes a failed member from its database. Labels on its PVCs store the progress, so that a later run can resume.
 
-use crate::planner::steps::teardown::remove::set_label;
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::LABEL_FORCE_REMOVED;
@@ -11,6 +10,7 @@ use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementWork
 use crate::planner::facts::membership::durations;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::forced_removals;
+use crate::planner::steps::teardown::remove::set_label;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 pub const BECAUSE: &str = "the member has failed";

@@ -3,8 +3,6 @@
 //!
 //! Only the user can declare the loss permanent, with `tsinfra replace`, which gives consent for the pod.
 
-use crate::planner::rules::membership::replacements;
-use crate::planner::steps::teardown::remove::set_label;
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
@@ -26,9 +24,10 @@ use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::free_volumes::{self};
 use crate::planner::facts::{self};
 use crate::planner::input::PlanInput;
-use crate::planner::rules::membership::failed_members;
+use crate::planner::rules::membership::{failed_members, replacements};
 use crate::planner::steps::replace::force_removal::{force_removal, mark_claims};
 use crate::planner::steps::replace::lost_volumes::{delete_claims_and_pod, must_delete};
+use crate::planner::steps::teardown::remove::set_label;
 use crate::planner::steps::{repairs, stateful_set, waits};
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
 

@@ -1,8 +1,6 @@
 //! Upgrades between versions that cannot communicate, and the renewal of expired certificates. All members restart at once, and
 //! the database is down until a majority has recovered.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::ObjectKey;
@@ -15,6 +13,8 @@ use crate::planner::facts::databases::versions::{
     ALL_POOLS, {self},
 };
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::steps::teardown::remove::expect_same;
 use crate::planner::steps::waits::{self};
 

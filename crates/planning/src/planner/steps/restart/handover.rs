@@ -1,13 +1,10 @@
 //! Transfers leadership before the leader's pod is deleted, unless the pod delays its own shutdown. An election while a voter's
 //! DNS name does not resolve never completes, and the database stops responding.
 
-use crate::planner::model::pool::PoolModel;
-use db_engine::engine::Engine;
-use db_engine::engine::TopologyMember;
 use std::collections::BTreeSet;
 
 use db_engine::database_change::DatabaseCondition;
-use db_engine::engine::{StopDelay, host};
+use db_engine::engine::{Engine, StopDelay, TopologyMember, host};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::{LiveObject, stop_delay};
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
@@ -15,6 +12,7 @@ use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::versions;
 use crate::planner::input::PlanInput;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::steps::repairs;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 

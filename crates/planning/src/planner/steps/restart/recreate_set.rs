@@ -9,8 +9,6 @@
 //! the meantime would be re-created with fewer replicas than pods. The dry run uses the old size, because Kubernetes would reject
 //! the new size without validating the rest.
 
-use crate::planner::model::pool::PoolModel;
-use crate::planner::steps::stateful_set::Completion;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
@@ -27,6 +25,8 @@ use crate::planner::facts::storage::expansion::{
     SizeChange, {self},
 };
 use crate::planner::input::PlanInput;
+use crate::planner::model::pool::PoolModel;
+use crate::planner::steps::stateful_set::Completion;
 use crate::planner::steps::storage::expand_storage;
 use crate::planner::steps::teardown::remove::delete_step;
 use crate::planner::steps::{repairs, stateful_set};

@@ -4,9 +4,6 @@
 //! Kubernetes would continue as soon as a pod is Ready, when its regions may not be running or may have no leader. The trade-off
 //! is that a manual edit of a StatefulSet does not restart any pod.
 
-use super::handover::RunningMember;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -19,6 +16,7 @@ use tsinfra_model::plan::step::{
 };
 use tsinfra_model::wording::count;
 
+use super::handover::RunningMember;
 use crate::desired::members;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::databases::database::is_queryable;
@@ -27,6 +25,8 @@ use crate::planner::facts::membership::durations::ready_seconds;
 use crate::planner::facts::membership::{dead_member, seed};
 use crate::planner::facts::{self};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::rules::membership::{quorum, rollout};
 use crate::planner::steps::repairs;
 use crate::planner::steps::restart::full_restart::{OldPod, recreate_pod, restart_all};

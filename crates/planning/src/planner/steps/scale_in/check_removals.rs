@@ -3,7 +3,6 @@
 //! The check covers every failed member, because tsinfra cannot drain those first. TDengine refuses to move a vgroup off an
 //! offline dnode, and `MIGRATE REGION` from a DataNode that is down has not been tested against IoTDB.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::engine::{MemberState, Topology, host};
@@ -18,6 +17,7 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::rules::databases::colocation::{Colocation, ColocationCause};
 
 /// Requires consent if removing members could colocate replicas. `why` explains why running members are not drained first.

@@ -1,9 +1,6 @@
 //! Moves replicas off departing members before their removal, if the engine accepts move targets. Otherwise, the database might
 //! choose members that are removed next.
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
-use crate::planner::steps::rebalance::move_regions::MoveBlocker;
 use std::collections::BTreeSet;
 
 use db_engine::engine::{MemberState, host};
@@ -15,9 +12,11 @@ use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::facts::databases::regions::shares::PlannedMoves;
 use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::rules::databases::colocation::{Colocation, ColocationCause};
 use crate::planner::steps::rebalance::move_regions::{
-    is_group_stable, move_blocker, {self},
+    MoveBlocker, is_group_stable, move_blocker, {self},
 };
 use crate::planner::steps::waits;
 

@@ -1,6 +1,5 @@
 //! Cleans up after an interrupted scale-in.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::drivers::terms_for_member;
@@ -19,6 +18,7 @@ use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::rules::membership::{departures, forced_removals};
 use crate::planner::steps::scale_in::drain::drain;
 use crate::planner::steps::teardown::{purge_data, purge_volume};

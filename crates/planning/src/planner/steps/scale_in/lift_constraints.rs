@@ -1,7 +1,6 @@
 //! Lifts the constraints that kept data off compute members, after the last of them is removed. Lifting them earlier would move
 //! data onto departing members.
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use db_engine::engine::{MemberState, Topology, host};
@@ -11,6 +10,7 @@ use tsinfra_model::plan::step::StepId;
 use crate::desired::members;
 use crate::planner::draft::{PlanDraft, drain_id};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::steps::databases::change_database;
 use crate::planner::steps::rebalance::move_regions;
 

@@ -1,7 +1,6 @@
 //! Removes a pool from a running cluster. Its members are drained one at a time, then its StatefulSet and Service are deleted
 //! (safety rules 2, 6 and 7).
 
-use crate::planner::model::cluster::ClusterModel;
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::Kind;
@@ -18,6 +17,7 @@ use crate::planner::facts::membership::removal::DepartingMember;
 use crate::planner::facts::membership::{removal, retired_pools};
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 use crate::planner::steps::scale_in::drain::{
     remove_one_at_a_time, {self},
 };

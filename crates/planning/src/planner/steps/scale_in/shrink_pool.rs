@@ -1,7 +1,6 @@
 //! Scale-in, one member at a time from the highest ordinal. Each member is drained and removed from the database, then the
 //! StatefulSet is scaled down, then the member's PVCs are deleted (safety rules 2, 6 and 7).
 
-use crate::planner::rules::membership::removals;
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
@@ -17,6 +16,7 @@ use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartingMember;
 use crate::planner::facts::membership::{durations, removal};
 use crate::planner::input::PlanInput;
+use crate::planner::rules::membership::removals;
 use crate::planner::steps::scale_in::drain::{
     remove_one_at_a_time, {self},
 };

@@ -4,7 +4,6 @@
 //! The order is: the StorageClass (if the stack now allows expansion), all PVCs in parallel, then the StatefulSet. No extra state
 //! is needed: a StatefulSet or PVC with the old size shows that the expansion is incomplete.
 
-use crate::planner::model::pool::PoolModel;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
@@ -16,6 +15,7 @@ use crate::planner::facts::storage::expansion::{
     ClaimExpansion, {self},
 };
 use crate::planner::input::PlanInput;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::rules::storage::claim_expansion;
 use crate::planner::steps::teardown::remove::expect_same;
 

@@ -1,8 +1,6 @@
 //! Annotates PVCs with their database and member IDs. The IDs identify a PVC's owner if the database does not respond, or lists a
 //! different member under that name (rule 7).
 
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use std::collections::BTreeMap;
 
 use tsinfra_model::k8s::object::ANNOTATION_DATABASE;
@@ -18,6 +16,8 @@ use crate::planner::facts::membership::dead_member;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::missing_volumes;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
+use crate::planner::model::pool::PoolModel;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 /// Adds a step per pool that annotates its PVCs with database and member IDs. If the plan does not wait for a pool to join (such

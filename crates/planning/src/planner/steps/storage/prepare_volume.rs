@@ -1,7 +1,6 @@
 //! Steps that prepare the directories of local tiers. A Job runs on the node before each PersistentVolume is created, so every
 //! volume has a directory with no foreign data in it.
 
-use crate::planner::rules::storage::directories::check_pod_security;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
@@ -18,6 +17,7 @@ use crate::desired::preparation::{
 };
 use crate::planner::draft::PlanDraft;
 use crate::planner::input::PlanInput;
+use crate::planner::rules::storage::directories::check_pod_security;
 use crate::planner::steps::storage::helper_job::HelperJob;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 

@@ -2,7 +2,6 @@
 //!
 //! The StorageClass comes last. Until then it differs from the tier, so the next plan continues an interrupted change.
 
-use crate::planner::rules::storage::reclaim;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_TIER, ObjectKey};
@@ -18,6 +17,7 @@ use crate::planner::draft::{PlanDraft, create_id, delete_id};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
+use crate::planner::rules::storage::reclaim;
 use crate::planner::steps::repairs;
 use crate::planner::steps::teardown::remove::delete_step;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;

@@ -1,7 +1,6 @@
 //! Recycles released local volumes: a Job wipes the directory, and the volume is re-created. A volume is recycled only if the
 //! user consents, a member needs the volume, and its data is no longer in use (safety rules 7 and 8).
 
-use crate::planner::rules::storage::directories::check_pod_security;
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::ObjectKey;
@@ -14,6 +13,7 @@ use crate::desired::preparation;
 use crate::planner::draft::{PlanDraft, create_id, delete_id};
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::input::PlanInput;
+use crate::planner::rules::storage::directories::check_pod_security;
 use crate::planner::rules::storage::released_volumes;
 use crate::planner::steps::storage::helper_job::HelperJob;
 use crate::planner::steps::storage::prepare_volume::directory_job;

@@ -6,20 +6,20 @@ use tsinfra_model::k8s::kinds::KindPhase;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_POOL, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
+use tsinfra_model::plan::{ChangeOperation, PlanPurpose};
 
+use crate::desired::members::password;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::databases::certificates;
-use crate::planner::facts::membership::members::{
-    DOMAIN_CONTROL, {self},
-};
-use crate::planner::facts::membership::{durations, orphans, retired_pools};
+use crate::planner::facts::membership::members::DOMAIN_CONTROL;
+use crate::planner::facts::membership::{durations, members, orphans, retired_pools};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims::is_held_for_claim;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::failed_members;
 use crate::planner::rules::objects::consent;
-use crate::planner::steps::teardown::remove::{delete, deletion};
-use crate::planner::steps::teardown::{delete_password, delete_storage, purge_data};
+use crate::planner::steps::teardown::remove::{delete, deletion, keep};
+use crate::planner::steps::teardown::{delete_storage, purge_data};
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
 
 const STACK_DESTROYED: &str = "the stack is being destroyed";
@@ -76,7 +76,7 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     };
     let undeclared: Vec<(&ObjectKey, &LiveObject)> = ownership::owned(input)
         .filter(|(key, _)| !input.desired.objects.contains_key(key) && !stays(key))
-        .filter(|(_, live)| !delete_password::is_password(live))
+        .filter(|(_, live)| !is_password(live))
         .collect();
     let undeclared_cluster = |live: &LiveObject| {
         let name = live.label(LABEL_CLUSTER)?;
@@ -143,11 +143,11 @@ fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, be
     stopped.extend(orphans.keys().map(stopped_id));
     let supporting =
         of_cluster.iter().filter(|(key, _)| key.kind.info().phase == KindPhase::Support);
-    for (key, live) in supporting.filter(|(_, live)| !delete_password::is_password(live)) {
+    for (key, live) in supporting.filter(|(_, live)| !is_password(live)) {
         delete(plan, key, live, because, stopped.clone());
     }
     purge_data::delete_claims(input, plan, &of_cluster, &stopped);
-    delete_password::steps(input, plan, &of_cluster, because, &stopped);
+    delete_passwords(input, plan, &of_cluster, because, &stopped);
     plan.findings.merge(failed_members::note_stuck_pods(input, cluster));
     plan.findings.merge(consent::report_unlabeled_claims(input, &sets));
 }
@@ -193,4 +193,46 @@ fn delete_pods(
     let until = Until::PodsGone { object: set.clone() };
     let step = Step::waiting(title, because, deleted, until, STOP_TIMEOUT_SECONDS_MIN);
     plan.add_step(stopped_id(set), step);
+}
+
+fn is_password(live: &LiveObject) -> bool {
+    password::generated_for(&live.value).is_some()
+}
+
+/// Deletes the generated passwords among a cluster's `objects`, unless retained volumes or another
+/// cluster need them. The cluster's PVCs must already be planned.
+fn delete_passwords(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    objects: &[(&ObjectKey, &LiveObject)],
+    because: &str,
+    stopped: &BTreeSet<StepId>,
+) {
+    for &(key, live) in objects.iter().filter(|(_, live)| is_password(live)) {
+        // A StatefulSet can also use PVCs that the stack does not own.
+        let sets = objects.iter().filter(|(key, _)| key.kind == Kind::StatefulSet);
+        let claims =
+            sets.flat_map(|(set, _)| input.observed.claims_of(set)).chain(objects.iter().copied());
+        let claims: Vec<&ObjectKey> = claims
+            .map(|(key, _)| key)
+            .filter(|key| key.kind == Kind::PersistentVolumeClaim)
+            .collect();
+        let is_deleted = |key: &&ObjectKey| {
+            plan.changes.get(*key).is_some_and(|change| change.operation == ChangeOperation::Delete)
+        };
+        let mut declared = input.stack.clusters.values();
+        if !claims.iter().all(is_deleted) {
+            keep(plan, key, live, "the cluster's retained volumes need its password");
+        } else if input.purpose() == PlanPurpose::Apply
+            && declared.any(|cluster| cluster.credentials.as_ref() == Some(&key.name))
+        {
+            keep(plan, key, live, "another cluster uses it");
+        } else {
+            let after = claims
+                .into_iter()
+                .map(|claim| delete_id(claim).if_planned())
+                .chain(stopped.clone());
+            delete(plan, key, live, because, after.collect());
+        }
+    }
 }

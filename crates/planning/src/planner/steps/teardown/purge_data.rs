@@ -4,7 +4,6 @@
 //! Kubernetes 1.36.3), and the volume is deleted with it. So the plan first retains each volume, then deletes its PVC, and purges
 //! the volumes in separate steps once all PVCs are gone.
 
-use crate::planner::rules::storage::reclaim;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
@@ -18,6 +17,7 @@ use crate::planner::facts::storage::claims::{
     DeletionEffect, KeepReason, {self},
 };
 use crate::planner::input::PlanInput;
+use crate::planner::rules::storage::reclaim;
 use crate::planner::steps::teardown::purge_volume::{
     DELETED, Purge, leftover_purge, retain_volume,
 };
