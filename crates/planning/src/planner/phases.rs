@@ -155,7 +155,7 @@ fn limit_moves(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterMod
 /// Clears stalled replication before all steps that wait for replicas to catch up, which would
 /// otherwise time out. An apply and a repair clear a stall even if no step waits.
 fn clear_stall(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
-    let steps = replication::steps_of(input, plan, cluster.name).into_iter();
+    let steps = replication::steps_of(input, plan, cluster).into_iter();
     let waiting: Vec<StepId> =
         steps.filter(|(_, step)| step.waits_for_replicas()).map(|(id, _)| id.clone()).collect();
     let is_repair =
@@ -178,10 +178,10 @@ fn change_cluster(
     admit_members::steps(input, plan, cluster);
     // Statements may need the new members, and the members that are about to be removed.
     let staying = cluster.pools.iter().filter(|pool| !members::shrinks(input, pool));
-    let joined = staying.flat_map(|pool| join_steps(pool)).collect();
+    let joined = staying.flat_map(join_steps).collect();
     let joined = initial_password::set(input, plan, cluster, joined);
     // A declared TTL would hide restored rows, so the statements of a restored cluster wait for the next plan.
-    if !matches!(cluster_restore(input, cluster.name), ClusterRestore::Due(..)) {
+    if !matches!(cluster_restore(input, cluster), ClusterRestore::Due(..)) {
         change_database::steps(input, plan, cluster, joined.clone());
     }
     plan.findings.merge(versions::check(input, cluster));
@@ -214,7 +214,7 @@ fn change_cluster(
         // The remaining pools receive the data, so all their changes come first. The database drains one member at a time.
         retire_pool::wait_for_receivers(input, plan, cluster);
         let mut after = waits::last_statements(plan, cluster.name);
-        after.extend(cluster.pools.iter().flat_map(|pool| join_steps(pool)));
+        after.extend(cluster.pools.iter().flat_map(join_steps));
         for pool in &retiring {
             after.extend(retire_pool::drain_members(input, plan, pool, &after, can_empty));
         }
@@ -408,15 +408,15 @@ fn are_peers(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>, other: &PoolModel
 /// Plans the start of a new or stopped cluster. The seed pool starts first, and the other pools join through it.
 fn bootstrap(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     let Some(seeds) = cluster.seed_pool() else { return };
-    let sets = || cluster.sets();
+
     // New pools of a stopped cluster join through the seed pool. `--target` then includes that pool.
     if cluster.engine.info().joins_through_seed_pool && seed::seeds_are_stopped(input, cluster) {
-        let new = sets().filter(|set| input.observed.claims_of(set).next().is_none());
+        let new = cluster.sets().filter(|set| input.observed.claims_of(set).next().is_none());
         plan.steps.order_after(new.map(create_id), [create_id(&seeds.stateful_set).if_planned()]);
     }
     let Some(done) = bootstrap_cluster::steps(input, plan, cluster, seeds) else { return };
     // Other pools cannot join before the bootstrap, and no member becomes ready.
-    let others = sets().filter(|set| **set != seeds.stateful_set).map(create_id);
+    let others = cluster.sets().filter(|set| **set != seeds.stateful_set).map(create_id);
     plan.steps.order_after(others.chain([ready_id(&seeds.stateful_set)]), [done]);
     // Statements require an idle database.
     let replicated = bootstrap_cluster::wait_for_replication(plan, cluster, seeds);

@@ -6,6 +6,7 @@ pub mod storage;
 pub mod databases;
 pub mod maintenance;
 
+use self::objects::takeover;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
@@ -36,8 +37,8 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Cluster(omissions::report),
     Check::Stack(shape::check_names),
     Check::Stack(shape::check),
-    Check::Cluster(objects::takeover::warn_second_cluster),
-    Check::Cluster(objects::takeover::check_recorded),
+    Check::Cluster(takeover::warn_second_cluster),
+    Check::Cluster(takeover::check_recorded),
     Check::Stack(refused::check_state_size),
     Check::Stack(objects::job_images::check_release),
     Check::Cluster(clients::warn_new_network_policy),
@@ -46,9 +47,9 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Cluster(login::check_missing_secret),
     Check::Stack(login::warn_insecure),
     Check::Stack(login::warn),
-    Check::Cluster(databases::clients::note_unexposed),
-    Check::Cluster(databases::clients::note_node_port),
-    Check::Stack(databases::clients::warn_outputs),
+    Check::Cluster(clients::note_unexposed),
+    Check::Cluster(clients::note_node_port),
+    Check::Stack(clients::warn_outputs),
     Check::Cluster(certificates::check),
     Check::Cluster(databases::client_tls::check),
     Check::Stack(certificates::report_renewal),

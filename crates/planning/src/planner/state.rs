@@ -84,14 +84,14 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     for (cluster, members) in deleted_members::deleted_by_plan(input, plan) {
         inventory.clusters.entry(cluster.to_owned()).or_default().deleted_members.extend(members);
     }
-    for (name, cluster) in input.desired.clusters.iter().filter(|(name, _)| is_targeted(name)) {
-        let entry = inventory.clusters.entry(name.clone()).or_default();
+    for cluster in input.model.clusters.iter().filter(|cluster| is_targeted(cluster.name)) {
+        let entry = inventory.clusters.entry(cluster.name.to_owned()).or_default();
         entry.protect = cluster.protect;
         entry.is_taking_over = false;
         if plan.purpose == PlanPurpose::Apply {
-            fixed_settings::store_in_inventory(input, name, entry);
+            fixed_settings::store_in_inventory(input, cluster.name, entry);
             // A partial plan may create the members without the restore, which then stays due.
-            match cluster_restore(input, name) {
+            match cluster_restore(input, cluster) {
                 ClusterRestore::Due(..) => {
                     entry.restoring.insert(String::new());
                 }

@@ -62,9 +62,7 @@ pub fn wait_idle(
     timeout_seconds: u64,
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    let Some(topology) = cluster.topology else {
-        return after;
-    };
+    let Some(topology) = cluster.topology else { return after };
     let Some(why) = topology.busy_reason().filter(|_| topology.blocked_removals.is_empty()) else {
         return after;
     };

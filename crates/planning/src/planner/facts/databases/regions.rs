@@ -55,9 +55,7 @@ pub fn clusters_needing_replica_map(
     let has_failed =
         |member: &TopologyMember| member.state == MemberState::Unknown && member.regions > 0;
     let needs_replica_map = |(name, cluster): &(&String, &DesiredCluster)| {
-        let Some(reported) = observed.topology(name) else {
-            return false;
-        };
+        let Some(reported) = observed.topology(name) else { return false };
         operation.vacated_node().is_some()
             || has_storage_changes(stack, desired, observed, name, cluster)
             || separation::required_domain(stack, name).is_some()
@@ -98,9 +96,7 @@ fn has_storage_changes(
         pools.into_iter().any(|pool| pool.scale_out != ScaleOut::None)
     };
     let empties_members = |name: &str, cluster: &DesiredCluster| {
-        let Some(reported) = observed.topology(name) else {
-            return false;
-        };
+        let Some(reported) = observed.topology(name) else { return false };
         let mut pools = cluster.pools.iter().filter(|pool| !pool.role.stores_data());
         pools.any(|pool| {
             let listed_members =

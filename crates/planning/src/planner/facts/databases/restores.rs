@@ -5,6 +5,7 @@ use tsinfra_model::stack::RestoreSource;
 
 use crate::desired::services;
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterRestore<'a> {
@@ -27,17 +28,15 @@ pub fn skip_consent(input: &PlanInput<'_>, cluster: &str) -> String {
     format!("{}.incomplete-restore", input.stack.cluster_address(cluster))
 }
 
-pub fn cluster_restore<'a>(input: &PlanInput<'a>, name: &str) -> ClusterRestore<'a> {
-    let (Some(declared), Some(desired)) =
-        (input.stack.clusters.get(name), input.desired.clusters.get(name))
-    else {
-        return ClusterRestore::None;
-    };
+pub fn cluster_restore<'a>(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'a>,
+) -> ClusterRestore<'a> {
+    let ClusterModel { name, declared, .. } = *cluster;
     let observed = input.observed;
     let is_new = || {
-        let mut sets = desired.pools.iter().map(|pool| &pool.stateful_set);
         observed.sets_of(name).next().is_none()
-            && sets.all(|set| observed.claims_of(set).next().is_none())
+            && cluster.sets().all(|set| observed.claims_of(set).next().is_none())
     };
     match (&declared.restore, is_recorded(input, name, "")) {
         (None, false) => ClusterRestore::None,

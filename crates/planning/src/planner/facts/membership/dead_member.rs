@@ -9,12 +9,12 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::PlanPurpose;
 
 use crate::planner::facts::membership::forced_removal::{ForcedRemoval, forced_removal};
+use crate::planner::facts::membership::members::with_future_members;
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::nodes::{
     PodNodeState, has_node_local_volumes, is_lost_with_node, is_volume_on_down_node, node_state,
 };
 use crate::planner::facts::storage::claims;
-use crate::planner::facts::{self};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::member::MemberModel;
@@ -107,13 +107,12 @@ impl<'a> DeadMember<'a> {
         input: &PlanInput<'_>,
         topology: &Topology,
     ) -> Result<ForcedRemoval, ReplacementError> {
-        if seed::needs_cluster_id(input, self.name, &self.address)
+        if seed::needs_cluster_id(input, self.pool.cluster, &self.address)
             && !seed::empty_members_wait(input, self.pool)
         {
             return Err(ReplacementError::OldTemplate);
         }
-        let expected =
-            facts::membership::members::with_future_members(input, [self.pool.desired], topology);
+        let expected = with_future_members(input, [self.pool.desired], topology);
         forced_removal(input, self.cluster.declared, &expected, &self.address)
             .map_err(ReplacementError::Engine)
     }
@@ -136,7 +135,7 @@ impl<'a> DeadMember<'a> {
         // If the engine adds members by address, an empty member takes over the existing entry. An empty seed node
         // bootstraps a second cluster.
         let gets_new_entry = self.cluster.engine.admit_member(&self.address).is_none()
-            && !seed::can_rejoin_via_peer(input, self.name, &self.address)
+            && !seed::can_rejoin_via_peer(input, self.pool.cluster, &self.address)
             || seed::empty_members_wait(input, self.pool);
         gets_new_entry && claims::has_new_volumes(input.observed, self.pool, self.ordinal, member)
     }

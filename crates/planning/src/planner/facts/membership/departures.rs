@@ -11,6 +11,9 @@ use tsinfra_model::plan::step::{Expect, Until};
 
 use crate::desired::{DesiredPool, members};
 use crate::planner::facts;
+use crate::planner::facts::membership::members::{
+    decommissioning, pools_in_change_order, retain_desired_voters, with_future_members,
+};
 use crate::planner::facts::membership::removal::{
     DepartingMember, DepartureError, ListedMember, Removal, pod_to_force_delete,
 };
@@ -76,9 +79,7 @@ impl<'a> ShrinkingPool<'a> {
         if self.desired.role == Role::Control && !can_remove_voters {
             return Err(DepartureError::PermanentVoters);
         }
-        let Some(topology) = self.cluster.topology else {
-            return Err(DepartureError::Unreachable);
-        };
+        let Some(topology) = self.cluster.topology else { return Err(DepartureError::Unreachable) };
         let mut topology = self.predicted_topology(input, topology);
         let mut departing_members = Vec::new();
         for ordinal in self.listed_surplus_ordinals(input, &topology).into_iter().rev() {
@@ -283,23 +284,19 @@ impl ShrinkingPool<'_> {
         topology: &Topology,
     ) -> Topology {
         let (cluster, pools) = (self.cluster, &self.cluster.desired.pools);
-        let mut topology = facts::membership::members::with_future_members(input, pools, topology);
+        let mut topology = with_future_members(input, pools, topology);
         if topology.blocked_removals.is_empty() {
             // The plan waits for these operations to finish.
             topology.busy.clear();
         }
 
-        facts::membership::members::retain_desired_voters(
-            cluster,
-            cluster.declared.voters,
-            &mut topology,
-        );
+        retain_desired_voters(cluster, cluster.declared.voters, &mut topology);
         // Pools that shrink earlier have lost their decommissioned members by then.
-        let pools = facts::membership::members::pools_in_change_order(input, cluster);
+        let pools = pools_in_change_order(input, cluster);
         let earlier =
             pools.into_iter().take_while(|pool| pool.stateful_set != self.desired.stateful_set);
         for pool in earlier {
-            let gone = facts::membership::members::decommissioning(input, pool);
+            let gone = decommissioning(input, pool);
             topology.members.retain(|address, _| !gone.contains(address));
         }
         if !retired_pools::is_retired(self.desired) {

@@ -218,9 +218,7 @@ pub fn shrinks(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
 
 /// Returns the addresses of a pool's surplus members that the database is already decommissioning.
 pub fn decommissioning<'a>(input: &PlanInput<'_>, pool: &PoolModel<'a>) -> BTreeSet<&'a String> {
-    let Some(topology) = pool.topology else {
-        return BTreeSet::new();
-    };
+    let Some(topology) = pool.topology else { return BTreeSet::new() };
     let is_surplus = |address: &String| {
         let ordinal = names::ordinal_of(address).filter(|ordinal| *ordinal >= pool.replicas());
         ordinal.is_some_and(|ordinal| {

@@ -5,11 +5,11 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 
+use crate::planner::facts::membership::members::is_control;
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::missing_volumes::is_bound;
 use crate::planner::facts::storage::{claims, retained_data};
-use crate::planner::facts::{self};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
 
@@ -17,7 +17,7 @@ pub fn has_other_voters(input: &PlanInput<'_>, cluster: &str, except: Option<&Ob
     input.observed.sets_of(cluster).any(|(key, live)| {
         Some(key) != except
             && ownership::is_managed(input.stack, input.observed, key, live)
-            && facts::membership::members::is_control(live)
+            && is_control(live)
     })
 }
 

@@ -31,9 +31,7 @@ pub fn members_to_restore(
     cluster: &str,
     pool: &DesiredPool,
 ) -> BTreeSet<String> {
-    let Some(topology) = input.observed.topology(cluster) else {
-        return BTreeSet::new();
-    };
+    let Some(topology) = input.observed.topology(cluster) else { return BTreeSet::new() };
     let live = input.observed.objects.get(&pool.stateful_set);
     let replicas = live.and_then(|live| live.as_set().replicas()).unwrap_or(0);
     let scaled_down = pool.addresses.iter().skip(usize::try_from(replicas).unwrap_or(0));

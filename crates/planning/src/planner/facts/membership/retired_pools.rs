@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
-use db_engine::drivers::driver;
 use db_engine::engine::host;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_POOL, ObjectKey};
 use tsinfra_model::names;
@@ -45,15 +44,15 @@ pub fn pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<DesiredPo
                 .then_some(pool)
         });
     let undeclared: BTreeSet<&str> = undeclared.collect();
-    undeclared.into_iter().filter_map(|pool| retired(input, cluster.name, pool)).collect()
+    undeclared.into_iter().filter_map(|pool| retired(input, cluster, pool)).collect()
 }
 
-fn retired(input: &PlanInput<'_>, cluster: &str, pool: &str) -> Option<DesiredPool> {
-    let set = input.stack.stateful_set(cluster, pool);
+fn retired(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, pool: &str) -> Option<DesiredPool> {
+    let set = input.stack.stateful_set(cluster.name, pool);
     // Names are concatenated, so two pools can collide: `a-b` with `c`, and `a` with `b-c`.
     let is_foreign = |live: &LiveObject| {
         !ownership::is_managed(input.stack, input.observed, &set, live)
-            || live.label(LABEL_CLUSTER) != Some(cluster)
+            || live.label(LABEL_CLUSTER) != Some(cluster.name)
             || live.label(LABEL_POOL) != Some(pool)
     };
     let live = input.observed.objects.get(&set);
@@ -68,7 +67,7 @@ fn retired(input: &PlanInput<'_>, cluster: &str, pool: &str) -> Option<DesiredPo
     } else {
         Role::Mixed
     };
-    let roles = driver(input.stack.clusters.get(cluster)?.engine).info().roles;
+    let roles = cluster.engine.info().roles;
     let title = roles.iter().find(|info| info.role == role).map_or("member", |info| info.title);
     Some(DesiredPool {
         name: pool.to_owned(),

@@ -3,6 +3,7 @@
 use db_engine::drivers::driver;
 use db_engine::statement::Statement;
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, ANNOTATION_REBOUND};
+use tsinfra_model::stack::Cluster;
 
 use crate::desired::{members, seed};
 use crate::planner::facts::databases::database;
@@ -23,12 +24,9 @@ pub fn uses_temporary_seed(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool 
 }
 
 /// Returns whether the member at `address` is the seed node, and can rejoin through another member.
-pub fn can_rejoin_via_peer(input: &PlanInput<'_>, cluster: &str, address: &str) -> bool {
-    let declared = input.stack.clusters.get(cluster);
-    declared.is_some_and(|declared| {
-        driver(declared.engine).info().seed_variable.is_some()
-            && members::spec(input.stack, declared).seed_host == address
-    })
+pub fn can_rejoin_via_peer(input: &PlanInput<'_>, cluster: &Cluster, address: &str) -> bool {
+    driver(cluster.engine).info().seed_variable.is_some()
+        && members::spec(input.stack, cluster).seed_host == address
 }
 
 /// True if a pool's member that starts with empty volumes waits until the database drops the old member, and never bootstraps a
@@ -42,11 +40,9 @@ pub fn empty_members_wait(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
 }
 
 /// True if the member at `address` is the seed node, and needs the cluster ID variable to avoid bootstrapping a second cluster.
-pub fn needs_cluster_id(input: &PlanInput<'_>, cluster: &str, address: &str) -> bool {
-    input.stack.clusters.get(cluster).is_some_and(|declared| {
-        driver(declared.engine).info().cluster_id_variable.is_some()
-            && members::spec(input.stack, declared).seed_host == address
-    })
+pub fn needs_cluster_id(input: &PlanInput<'_>, cluster: &Cluster, address: &str) -> bool {
+    driver(cluster.engine).info().cluster_id_variable.is_some()
+        && members::spec(input.stack, cluster).seed_host == address
 }
 
 /// Returns the bootstrap statement, unless the state, a PVC or the database shows that the cluster already exists. A

@@ -174,7 +174,7 @@ fn describe_age(input: &PlanInput<'_>, backup: &BackupSpec) -> String {
 /// Refuses to admit clients to a cluster whose restore was interrupted and is no longer declared.
 pub fn check_abandoned_restore(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
-    if matches!(cluster_restore(input, cluster.name), ClusterRestore::Abandoned { .. }) {
+    if matches!(cluster_restore(input, cluster), ClusterRestore::Abandoned { .. }) {
         let consent = skip_consent(input, cluster.name);
         let reason = "the cluster's restore is not complete, and the stack no longer has `restore`";
         let help = format!(

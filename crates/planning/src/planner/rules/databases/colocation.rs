@@ -1,6 +1,5 @@
 //! Safety rule 16: no step puts a region group's replicas on fewer Kubernetes nodes or in fewer zones without `--consent`.
 
-use db_engine::drivers::driver;
 use db_engine::placement::separation_loss::{FailureDomain, SeparationLoss};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Stack;
@@ -9,6 +8,7 @@ use tsinfra_model::wording::{capitalized, count, summarize_names};
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::findings::{Findings, RefusalDraft, consent_flags};
 use crate::planner::input::PlanInput;
+use crate::planner::model::cluster::ClusterModel;
 
 /// The `--consent` address that allows a cluster's replicas to share a node or a zone.
 pub fn consent_address(stack: &Stack, cluster: &str, domain: FailureDomain) -> String {
@@ -84,9 +84,8 @@ impl ColocationCause {
 }
 
 /// The region groups of one cluster whose replicas would, or might, end up on fewer nodes or in fewer zones.
-#[derive(Clone, Debug)]
 pub struct Colocation<'a> {
-    cluster: &'a str,
+    cluster: &'a ClusterModel<'a>,
     /// Each affected kind of failure domain (node or zone), with the number of affected region groups if that is known.
     groups: Vec<(FailureDomain, Option<usize>)>,
     cause: ColocationCause,
@@ -94,7 +93,11 @@ pub struct Colocation<'a> {
 
 impl<'a> Colocation<'a> {
     /// Counts the region groups in `colocations` that end up on fewer nodes or in fewer zones. `colocations` may be empty.
-    pub fn new(cluster: &'a str, colocations: &SeparationLoss, cause: ColocationCause) -> Self {
+    pub fn new(
+        cluster: &'a ClusterModel<'a>,
+        colocations: &SeparationLoss,
+        cause: ColocationCause,
+    ) -> Self {
         let counts =
             FailureDomain::ALL.into_iter().map(|domain| (domain, colocations.count(domain)));
         let groups = counts.filter(|(_, n)| *n > 0).map(|(domain, n)| (domain, Some(n))).collect();
@@ -102,7 +105,7 @@ impl<'a> Colocation<'a> {
     }
 
     pub fn with_unknown_count(
-        cluster: &'a str,
+        cluster: &'a ClusterModel<'a>,
         domains: impl Iterator<Item = FailureDomain>,
         cause: ColocationCause,
     ) -> Self {
@@ -113,7 +116,7 @@ impl<'a> Colocation<'a> {
     pub fn require_consent(&self, input: &PlanInput<'_>) -> Findings {
         let mut found = Findings::default();
         if let Err(refusal) = self.check(input, &mut found) {
-            found.refuse(input.stack.cluster_address(self.cluster), Rule::Placement, refusal);
+            found.refuse(&self.cluster.address, Rule::Placement, refusal);
         }
         found
     }
@@ -138,16 +141,16 @@ impl<'a> Colocation<'a> {
         let consents = self
             .groups
             .iter()
-            .map(|(domain, _)| consent_address(input.stack, self.cluster, *domain));
+            .map(|(domain, _)| consent_address(input.stack, self.cluster.name, *domain));
         let consents: Vec<String> = consents.collect();
         let given = consents.iter().filter(|consent| found.use_consent(input, consent)).count();
         let ((because, fix), domain) = (self.cause.describe(), domain_name(*widest));
         let reason = format!(
             "risk of data loss or downtime if one {domain} fails. {}, because {because}",
-            capitalized(&self.effect(input))
+            capitalized(&self.effect())
         );
         if given == consents.len() {
-            let cluster = input.stack.cluster_address(self.cluster);
+            let cluster = &self.cluster.address;
             self.note(input, found, format!("Warning: {cluster} is at {reason}."));
             return Ok(());
         }
@@ -156,9 +159,8 @@ impl<'a> Colocation<'a> {
     }
 
     /// Describes the risk, for example `the replicas of 4 region groups would end up in fewer zones`.
-    fn effect(&self, input: &PlanInput<'_>) -> String {
-        let engine = input.stack.clusters.get(self.cluster).map(|cluster| driver(cluster.engine));
-        let noun = engine.map_or("group", |engine| engine.info().terms.group);
+    fn effect(&self) -> String {
+        let noun = self.cluster.engine.info().terms.group;
         let verb = if matches!(self.cause, ColocationCause::NoTarget) { "would" } else { "may" };
         let clause = |(domain, groups): &(FailureDomain, Option<usize>)| {
             let groups =
@@ -174,9 +176,7 @@ impl<'a> Colocation<'a> {
 
     /// Adds a note that stays in any partial plan that includes the cluster's StatefulSets.
     fn note(&self, input: &PlanInput<'_>, found: &mut Findings, text: String) {
-        let pools =
-            input.desired.clusters.get(self.cluster).into_iter().flat_map(|cluster| &cluster.pools);
-        let live = input.observed.sets_of(self.cluster).map(|(set, _)| set);
-        found.note_for(pools.map(|pool| &pool.stateful_set).chain(live), text);
+        let live = input.observed.sets_of(self.cluster.name).map(|(set, _)| set);
+        found.note_for(self.cluster.sets().chain(live), text);
     }
 }

@@ -16,7 +16,7 @@ use tsinfra_model::wording::summarize_names;
 use crate::desired::{DesiredPool, members, secret_settings};
 use crate::planner::facts;
 use crate::planner::facts::databases::database;
-use crate::planner::facts::membership::members::{future_member, with_future_members};
+use crate::planner::facts::membership::members::{future_member, is_rolling, with_future_members};
 use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Changes, Checked, Findings};
@@ -90,7 +90,7 @@ pub fn defer_unsafe_changes(
 fn is_restarting(input: &PlanInput<'_>, planned: &Changes, pool: &DesiredPool) -> bool {
     let change = planned.get(&pool.stateful_set);
     change.is_some_and(|change| any_restarts_members(input, &pool.stateful_set, &change.fields))
-        || crate::planner::facts::membership::members::is_rolling(input, pool)
+        || is_rolling(input, pool)
 }
 
 /// Predicts a database's topology once all members have joined, starting from the current or a newly bootstrapped topology.
@@ -132,42 +132,39 @@ pub fn expected_topology(
 }
 
 /// Notes that a cluster does not respond, so changes to its declared databases and its quorum are left to the next plan.
-pub fn report_unreachable(input: &PlanInput<'_>, declared: &Cluster) -> Findings {
+pub fn report_unreachable(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
-    let spec = members::spec(input.stack, declared);
-    let is_stopped = input.observed.shutdown(&input.stack.name, &declared.name).is_some();
+    let spec = members::spec(input.stack, cluster.declared);
+    let is_stopped = input.observed.shutdown(&input.stack.name, cluster.name).is_some();
     if (spec.voters > 0 || !spec.databases.is_empty()) && !is_stopped {
         found.note(format!(
             "{} does not respond, so tsinfra cannot check its declared databases or its metadata quorum. The next plan \
              makes any changes that the databases or the quorum need.",
-            input.stack.cluster_address(&declared.name)
+            cluster.address
         ));
     }
     found
 }
 
 /// Reports the engine's configuration warnings. Also warns about global settings in a pool, which an existing cluster ignores.
-pub fn warn(
-    input: &PlanInput<'_>,
-    declared: &Cluster,
-    spec: &ClusterSpec,
-    topology: &Topology,
-) -> Findings {
+pub fn warn(cluster: &ClusterModel<'_>, spec: &ClusterSpec, topology: &Topology) -> Findings {
     let mut found = Findings::default();
-    let (engine, cluster_address) =
-        (driver(declared.engine), input.stack.cluster_address(&declared.name));
+    let (engine, cluster_address) = (cluster.engine, &cluster.address);
     for warning in engine.warnings(spec, topology) {
         found.note(format!("Warning: {cluster_address}: {warning}"));
     }
-    for pool in declared.pools.values() {
-        let address = input.stack.pool_address(&declared.name, &pool.name);
-        for name in
-            pool.settings.keys().filter(|name| engine.is_global_setting(&spec.version, name))
+    for pool in cluster.pools_by_name() {
+        let address = &pool.address;
+        for name in pool
+            .declared
+            .settings
+            .keys()
+            .filter(|name| engine.is_global_setting(&spec.version, name))
         {
             found.note(format!(
                 "Warning: `{name}` is a global setting, so changing it in {address} has no effect. Move the setting to \
                  `settings` in {cluster_address}.{}.",
-                declared.engine.as_str()
+                cluster.declared.engine.as_str()
             ));
         }
     }
@@ -178,19 +175,15 @@ pub fn warn(
 const TOOL_DATABASES: [&str; 2] = ["log", "audit"];
 
 /// Lists undeclared databases when the plan creates a new one, because the user may have intended a rename.
-pub fn report_undeclared(
-    input: &PlanInput<'_>,
-
-    declared: &Cluster,
-    topology: &Topology,
-) -> Findings {
+pub fn report_undeclared(cluster: &ClusterModel<'_>, topology: &Topology) -> Findings {
     let mut found = Findings::default();
-    let mut wanted = declared.databases.keys();
+    let mut wanted = cluster.declared.databases.keys();
     let existing: BTreeSet<&String> =
         topology.databases.keys().chain(topology.database_options.keys()).collect();
     let new = wanted.find(|name| !existing.contains(name));
-    let is_undeclared =
-        |name: &&str| !declared.databases.contains_key(*name) && !TOOL_DATABASES.contains(name);
+    let is_undeclared = |name: &&str| {
+        !cluster.declared.databases.contains_key(*name) && !TOOL_DATABASES.contains(name)
+    };
     let mut undeclared: Vec<&str> =
         existing.into_iter().map(String::as_str).filter(is_undeclared).collect();
     // Always show the most likely rename first.
@@ -205,7 +198,7 @@ pub fn report_undeclared(
         found.note(format!(
             "{} also has the {noun} {}, which the stack does not declare and this plan does not change. If you renamed \
              {renamed}, the data stays under the old name, and `{new}` starts empty.",
-            input.stack.cluster_address(&declared.name),
+            cluster.address,
             summarize_names(&undeclared),
         ));
     }

@@ -132,14 +132,10 @@ pub fn check_missing_secret(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -
 /// Warns if members go on accepting the old password from their login cache after this plan changes the password.
 pub fn warn_cached_login(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let mut found = Findings::default();
-    for (name, cluster) in &input.desired.clusters {
-        let changing =
-            input.observed.topology(name).filter(|topology| topology.login != Login::Declared);
-        let Some(cache) = changing
-            .and_then(|topology| driver(cluster.database.engine).login_cache(&topology.version))
-        else {
-            continue;
-        };
+    for cluster in &input.model.clusters {
+        let changing = cluster.topology.filter(|topology| topology.login != Login::Declared);
+        let cache = changing.and_then(|topology| cluster.engine.login_cache(&topology.version));
+        let Some(cache) = cache else { continue };
         let seconds = |pod: &Value| {
             variable(pod, cache.name)
                 .and_then(|value| value.parse().ok())
@@ -155,7 +151,7 @@ pub fn warn_cached_login(input: &PlanInput<'_>, changes: &Changes) -> Findings {
         let pods = serving.flat_map(|pool| input.observed.pods_of(&pool.stateful_set));
         let longest: Option<u64> = pods.map(|(_, pod)| seconds(&pod.value)).max();
         if let Some(longest) = longest.filter(|longest| *longest > cache.short_seconds) {
-            let address = input.stack.cluster_address(name);
+            let address = &cluster.address;
             found.note(format!(
                 "Warning: the REST service of {address} accepts the old password for up to {longest} seconds after the \
                  change (`{}`). To reject the old password sooner, run `tsinfra restart STACK {address}` after this \

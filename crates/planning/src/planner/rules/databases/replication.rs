@@ -49,11 +49,11 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
 pub fn steps_of<'a>(
     input: &PlanInput<'_>,
     plan: &'a PlanDraft,
-    name: &str,
+    cluster: &ClusterModel<'_>,
 ) -> Vec<(&'a StepId, &'a Step)> {
-    let live = input.observed.sets_of(name).map(|(set, _)| set.name.as_str());
-    let pools = input.desired.clusters.get(name).into_iter().flat_map(|cluster| &cluster.pools);
-    plan.steps.about(live.chain(pools.map(|pool| pool.stateful_set.name.as_str())).chain([name]))
+    let live = input.observed.sets_of(cluster.name).map(|(set, _)| set);
+    let sets = live.chain(cluster.sets()).map(|set| set.name.as_str());
+    plan.steps.about(sets.chain([cluster.name]))
 }
 
 /// Returns a data loss warning if an existing cluster uses asynchronous durability and the stack does not set that explicitly.
@@ -89,7 +89,7 @@ fn unmetered_note(
     let pods = lag(input.observed, &cluster.database)?.unmetered;
 
     let is_affected = !pods.is_empty()
-        && steps_of(input, plan, cluster.name).iter().any(|(_, step)| step.waits_for_replicas());
+        && steps_of(input, plan, cluster).iter().any(|(_, step)| step.waits_for_replicas());
     is_affected.then(|| {
         format!(
             "tsinfra cannot read the replication lag of {}. Steps that depend on those members wait {} s for replication \
@@ -109,7 +109,7 @@ fn check_unclean_stops(
 ) -> Option<String> {
     let damaged = unrepaired(input.observed, &cluster.database);
     let topology = cluster.topology.filter(|_| !damaged.is_empty())?;
-    let steps = steps_of(input, draft, cluster.name);
+    let steps = steps_of(input, draft, cluster);
     let catch_ups = steps.iter().filter_map(|(_, step)| step.catch_up_before());
     let sources: BTreeSet<&str> = catch_ups
         .flat_map(|catch_up| catch_up.copy_sources(topology))

@@ -42,7 +42,7 @@ pub fn report(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
                 ),
                 _ => format!("restarts {members}"),
             };
-            let text = format!("Setting `{setting}` of {}: {effect}.", &cluster.address);
+            let text = format!("Setting `{setting}` of {}: {effect}.", cluster.address);
             found.note_for(cluster.sets(), text);
         }
     }

@@ -45,7 +45,7 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     if cluster.pools.iter().any(changes_members) || !retired_pools::pools(input, cluster).is_empty()
     {
         found.block(
-            &address,
+            address,
             Rule::Upgrade,
             format!("cannot add or remove members during the upgrade from {from} to {to}"),
             "revert the pools and their `nodes` to match Kubernetes, and apply only the new version. Change the pools \

@@ -93,9 +93,7 @@ fn check_cordon(
             .live
             .is_some_and(|set| scheduling::mismatch(set.as_set().template(), &live.value).is_none())
     };
-    let Some(resident) = residents.iter().find(is_accepted) else {
-        return found;
-    };
+    let Some(resident) = residents.iter().find(is_accepted) else { return found };
     let (reason, help) = if live.as_node().is_cordoned() {
         (
             format!("{} tolerates the cordon", resident.pool.address),

@@ -80,8 +80,8 @@ pub fn report(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
 fn is_fixed_seed(input: &PlanInput<'_>, cluster: &Cluster, address: &str) -> bool {
     driver(cluster.engine).info().bootstrap_statement.is_none()
         && members::spec(input.stack, cluster).seed_host == address
-        && !seed::can_rejoin_via_peer(input, &cluster.name, address)
-        && !seed::needs_cluster_id(input, &cluster.name, address)
+        && !seed::can_rejoin_via_peer(input, cluster, address)
+        && !seed::needs_cluster_id(input, cluster, address)
 }
 
 fn report_member(
@@ -143,9 +143,7 @@ fn report_member(
 /// Notes that a replaced voter stays out of the quorum until the next plan. Voters can change only while all other voters run.
 pub fn note_missing_voter(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Findings {
     let mut found = Findings::default();
-    let Some(topology) = lost.cluster.topology else {
-        return found;
-    };
+    let Some(topology) = lost.cluster.topology else { return found };
     // If the engine does not choose voters by statement, an empty member joins and votes automatically.
     let votes_automatically = lost.cluster.engine.info().voters_count().is_none();
     if topology.voters.contains_key(&lost.address) && !votes_automatically {
@@ -311,7 +309,8 @@ pub fn refuse_if_seed_down(
         return found;
     }
     let mut lost = cluster.pools.iter().flat_map(|pool| lost_members(input, pool));
-    if let Some(seed) = lost.find(|address| seed::can_rejoin_via_peer(input, cluster.name, address))
+    if let Some(seed) =
+        lost.find(|address| seed::can_rejoin_via_peer(input, cluster.declared, address))
     {
         let seed = host(seed);
         let reason = format!(

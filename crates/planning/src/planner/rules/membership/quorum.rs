@@ -75,9 +75,7 @@ pub fn refuse_unsafe_restart(
     let mut found = Findings::default();
     let restarts = differences::any_restarts_members(input, key, fields);
     let cluster = live.label(LABEL_CLUSTER).unwrap_or_default();
-    let (true, Some(desired)) = (restarts, input.model.cluster(cluster)) else {
-        return found;
-    };
+    let (true, Some(desired)) = (restarts, input.model.cluster(cluster)) else { return found };
     let Some(pool) = desired.pools.iter().find(|pool| pool.stateful_set == *key) else {
         return found;
     };
@@ -136,9 +134,7 @@ pub fn restart_refusals(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
 /// Refuses a restart that would interrupt a member's decommissioning (safety rules 2 and 3). Returns true if the restart was
 /// refused.
 fn refuse_during_drain(found: &mut Findings, pool: &PoolModel<'_>) -> bool {
-    let Some(topology) = pool.topology else {
-        return false;
-    };
+    let Some(topology) = pool.topology else { return false };
     let mut members = topology.members.iter();
     let draining = members.find(|(_, member)| member.state == MemberState::Leaving);
     if let Some((address, member)) = draining {

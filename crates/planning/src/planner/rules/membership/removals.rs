@@ -53,9 +53,7 @@ pub fn is_refused(earlier: &Findings, regions: &RegionContext<'_>) -> bool {
 
 pub fn warn_unknown_placement(cluster: &ClusterModel<'_>, why: &str) -> Findings {
     let mut found = Findings::default();
-    let Some(topology) = cluster.topology else {
-        return found;
-    };
+    let Some(topology) = cluster.topology else { return found };
     if let Some(holder) = topology.members.values().find(|member| member.regions > 0) {
         let (address, held) = (&cluster.address, terms_for_member(&holder.kind).shard);
         found.note_for(cluster.storage_pools().map(|pool| &pool.stateful_set), format!(

@@ -96,7 +96,8 @@ pub fn restore_pool_help(pool: &PoolModel<'_>) -> String {
 pub fn check_seed(input: &PlanInput<'_>, failed: &DeadMember<'_>) -> Findings {
     let Some(topology) = failed.cluster.topology else { return Findings::default() };
     let is_seed_down = |address: &&String| {
-        seed::can_rejoin_via_peer(input, failed.name, address) && topology.running(address).is_err()
+        seed::can_rejoin_via_peer(input, failed.pool.cluster, address)
+            && topology.running(address).is_err()
     };
     let seed = topology.members.keys().find(is_seed_down).filter(|seed| **seed != failed.address);
     let Some(seed) = seed.map(|address| host(address)) else { return Findings::default() };

@@ -42,9 +42,7 @@ pub fn note_ignored_limit(
 ) -> Findings {
     let mut found = Findings::default();
 
-    let Some(topology) = pool.topology else {
-        return found;
-    };
+    let Some(topology) = pool.topology else { return found };
     let is_pending = changes.contains_key(&pool.stateful_set)
         || pool.live.is_none()
         || members::is_rolling(input, pool);

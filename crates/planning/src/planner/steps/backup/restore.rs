@@ -30,13 +30,11 @@ pub fn cluster(
     mut after: BTreeSet<StepId>,
 ) -> Option<(StepId, StepId)> {
     plan.findings.merge(backups::check_abandoned_restore(input, cluster));
-    let ClusterRestore::Due(source, target) = cluster_restore(input, cluster.name) else {
-        return None;
-    };
+    let ClusterRestore::Due(source, target) = cluster_restore(input, cluster) else { return None };
     for pool in cluster.pools.iter().filter(|pool| pool.role != Role::Control) {
         waits::ensure_pool_wait(input, plan, pool, "a restore needs a running database");
     }
-    after.extend(cluster.pools.iter().flat_map(|pool| waits::join_steps(pool)));
+    after.extend(cluster.pools.iter().flat_map(waits::join_steps));
     let pool = cluster.storage_pools().next()?;
     let loader = tsinfra_model::names::pod(&pool.stateful_set, 0).name;
     let last =

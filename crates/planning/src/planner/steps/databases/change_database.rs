@@ -6,20 +6,17 @@
 use std::collections::BTreeSet;
 
 use db_engine::database_change::{DatabaseChange, DatabaseCondition, SPLIT};
-use db_engine::drivers::driver;
 use db_engine::engine::{Login, host};
 use db_engine::statement::HIDDEN;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, StepName, Until};
-use tsinfra_model::stack::Cluster;
 
 use crate::desired::members;
 use crate::planner::draft::{PlanDraft, create_id};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::pool::PoolModel;
-use crate::planner::rules::databases::{database, database_consents};
-use crate::planner::rules::{self};
+use crate::planner::rules::databases::{database, database_consents, login};
 use crate::planner::steps::restart::handover;
 use crate::planner::steps::waits;
 use crate::planner::timeouts::{IDLE_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
@@ -41,11 +38,11 @@ pub fn steps(
     let Some(pool) = cluster.seed_pool() else { return };
     let seeds: Vec<String> = pool.members.iter().map(|member| member.address.clone()).collect();
     let Some(topology) = database::expected_topology(input, &plan.changes, cluster, &seeds) else {
-        return plan.findings.merge(database::report_unreachable(input, cluster.declared));
+        return plan.findings.merge(database::report_unreachable(input, cluster));
     };
-    plan.findings.merge(database::report_undeclared(input, cluster.declared, &topology));
+    plan.findings.merge(database::report_undeclared(cluster, &topology));
     let spec = members::spec(input.stack, cluster.declared);
-    plan.findings.merge(database::warn(input, cluster.declared, &spec, &topology));
+    plan.findings.merge(database::warn(cluster, &spec, &topology));
     let checked = database::pending_changes(cluster, &spec, &seeds, &topology);
     let Some(changes) = plan.findings.merge_checked(checked) else { return };
     plan.findings.merge(database_consents::check(input, cluster.declared, &topology, &changes));
@@ -71,9 +68,7 @@ pub fn steps(
         let change_name = change.name.clone();
         let is_loss =
             database_consents::deletes_rows(cluster.declared.engine, &topology, &change.condition);
-        let Some(mut step) = step(input, cluster, pool, change, after.clone()) else {
-            continue;
-        };
+        let Some(mut step) = step(input, cluster, pool, change, after.clone()) else { continue };
         if is_loss {
             step.risk = Risk::Deletes;
         }
@@ -140,16 +135,12 @@ pub fn login_id(cluster: &str) -> StepId {
 
 /// Adds the password step if needed, or notes that the cluster uses the default password.
 pub fn add_password_step(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
-    let Some(topology) = cluster.topology else {
-        return;
-    };
+    let Some(topology) = cluster.topology else { return };
     let change = match &cluster.declared.credentials {
         None => {
-            return plan
-                .findings
-                .merge(rules::databases::login::note_default_password(input, cluster.declared));
+            return plan.findings.merge(login::note_default_password(input, cluster.declared));
         }
-        Some(secret) => password_change(input, cluster.declared, secret, topology.login),
+        Some(secret) => password_change(input, cluster, secret, topology.login),
     };
     let Some((change, pool)) = change.zip(cluster.seed_pool()) else { return };
     let secret = members::password::key(input.stack, cluster.declared);
@@ -165,7 +156,7 @@ pub fn add_password_step(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &
 /// Returns the change that sets the database password, or `None` if the declared password is active.
 fn password_change(
     input: &PlanInput<'_>,
-    cluster: &Cluster,
+    cluster: &ClusterModel<'_>,
     secret: &str,
     login: Login,
 ) -> Option<DatabaseChange> {
@@ -174,8 +165,8 @@ fn password_change(
         Login::Previous => "the previous password",
         Login::VendorDefault => "the default password",
     };
-    let statement = driver(cluster.engine).set_password(HIDDEN)?;
-    let (user, _) = driver(cluster.engine).info().default_login;
+    let statement = cluster.engine.set_password(HIDDEN)?;
+    let (user, _) = cluster.engine.info().default_login;
     Some(DatabaseChange {
         name: PASSWORD.to_owned(),
         title: format!(

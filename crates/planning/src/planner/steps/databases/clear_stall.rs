@@ -31,8 +31,8 @@ pub fn steps(
     let engine = cluster.engine.info().replication?;
     let Lag { stalled, stalled_senders, .. } =
         lag(input.observed, &cluster.database).unwrap_or_default();
-    let entry = cluster.state;
-    let is_lowered = entry.is_some_and(|state| state.is_wal_size_lowered);
+
+    let is_lowered = cluster.state.is_some_and(|state| state.is_wal_size_lowered);
     let topology = cluster.topology?;
     if stalled.is_empty() && !(is_lowered && topology.all_running()) {
         return None;

@@ -96,7 +96,7 @@ pub fn before_clients(
         return Default::default();
     }
     // A member that restarts in this plan may have cached the old password for longer.
-    after.extend(staying().flat_map(|pool| waits::join_steps(pool)));
+    after.extend(staying().flat_map(waits::join_steps));
     if let Some(cache) = cluster.engine.login_cache(&cluster.declared.version) {
         let (seconds, address) = (cache.short_seconds, &cluster.address);
         let title = format!("wait for the login cache of cluster `{}` to expire", address.name());

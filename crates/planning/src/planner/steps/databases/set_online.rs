@@ -27,7 +27,7 @@ pub fn steps(
     if input.operation.is_restart() {
         return None;
     }
-    let (engine, topology) = (cluster.engine, cluster.topology);
+
     let (mut last, mut down) = (None, Vec::new());
     let changes = plan.changes.contains_key(&pool.stateful_set)
         && pool.live.is_some_and(|live| {
@@ -45,10 +45,11 @@ pub fn steps(
         {
             continue;
         }
-        let member =
-            topology.and_then(|topology| topology.running(topology.on_host(&key.name)?.0).ok());
+        let member = cluster
+            .topology
+            .and_then(|topology| topology.running(topology.on_host(&key.name)?.0).ok());
         let statement =
-            member.and_then(|member| engine.online_statement(&settings.values, member.id));
+            member.and_then(|member| cluster.engine.online_statement(&settings.values, member.id));
         let Some(statement) = statement.filter(|_| pod.is_ready()) else {
             down.push(key.name.as_str());
             continue;

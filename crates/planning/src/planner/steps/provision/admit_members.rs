@@ -23,7 +23,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
     if is_unreachable || database::has_cluster_id_mismatch(input, cluster.name) {
         return;
     }
-    let engine = cluster.engine;
+
     for pool in &cluster.pools {
         let ready =
             pool.members.iter().filter(|member| member.pod.is_some_and(LiveObject::is_ready));
@@ -38,7 +38,9 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
                     .annotated_member_id()
                     .or_else(|| cluster.topology?.decommissioned.get(&address).copied()),
             };
-            if let Some(statement) = decommissioned_id.and_then(|id| engine.cancel_removal(id)) {
+            if let Some(statement) =
+                decommissioned_id.and_then(|id| cluster.engine.cancel_removal(id))
+            {
                 let title =
                     format!("cancel the decommissioning of {} {}", pool.title, member.key.name);
                 let because = "it is being decommissioned, but the stack still declares it";
@@ -53,7 +55,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
             if member.listed.is_some() {
                 continue;
             }
-            let Some(statement) = engine.admit_member(&address) else { continue };
+            let Some(statement) = cluster.engine.admit_member(&address) else { continue };
             // A member ID on the PVC means that the data belongs to a removed member.
             if let Some(claim) = member.claim_with_member_id() {
                 plan.findings.merge(stale_claims::refuse_dropped_member(pool, &member.key, claim));

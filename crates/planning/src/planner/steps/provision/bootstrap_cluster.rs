@@ -27,7 +27,7 @@ pub fn steps(
     let last = match [create_id(set), update_id(set)].into_iter().find(|id| plan.steps.contains(id))
     {
         Some(id) => id,
-        None if input.observed.objects.contains_key(set) => {
+        None if pool.live.is_some() => {
             let title = format!("wait for the {}s of `{}` to start", pool.title, set.name);
             let timeout = durations::ready_seconds(pool);
             let because = "the cluster has not been bootstrapped yet";
@@ -56,8 +56,8 @@ pub fn wait_for_replication(
 ) -> Option<StepId> {
     let join = Some(join_id(cluster.name, &pool.name)).filter(|id| plan.steps.contains(id))?;
     let until = waits::until_idle(cluster);
-    let address = &cluster.address;
-    let title = format!("wait for cluster `{}` to be fully replicated", address.name());
+
+    let title = format!("wait for cluster `{}` to be fully replicated", cluster.address.name());
     let because = "a new cluster starts with all its data on one member";
     let step = Step::waiting(title, because, [join].into(), until, IDLE_TIMEOUT_SECONDS);
     Some(plan.add_idle_wait(cluster.name, "founded", step))

@@ -71,9 +71,7 @@ fn note_unlisted(plan: &mut PlanDraft, pool: &PoolModel<'_>) {
 /// Suggests restarting the leader if a voting member stays unready after a power loss. The leader keeps using the member's old
 /// address until it restarts, or until TCP times out after 15 minutes. Both were seen with IoTDB 2.0.1-beta.
 pub fn note_unreachable_voter(input: &PlanInput<'_>, plan: &mut PlanDraft, pool: &PoolModel<'_>) {
-    let Some(topology) = pool.topology.filter(|_| pool.role == Role::Control) else {
-        return;
-    };
+    let Some(topology) = pool.topology.filter(|_| pool.role == Role::Control) else { return };
     if !pool.engine().info().leader_caches_addresses {
         return;
     }

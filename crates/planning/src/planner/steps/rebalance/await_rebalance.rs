@@ -36,9 +36,7 @@ fn add_rebalance_wait(
         return;
     }
     // A cluster that is not bootstrapped yet has nothing to rebalance.
-    let Some(topology) = cluster.topology else {
-        return;
-    };
+    let Some(topology) = cluster.topology else { return };
     let is_new = |address: &&String| !topology.members.contains_key(*address);
     let new: BTreeSet<String> = pool.addresses.iter().filter(is_new).cloned().collect();
     if new.is_empty() {

@@ -18,9 +18,9 @@ pub fn steps(
     moves: &BTreeSet<StepId>,
 ) -> Option<StepId> {
     let limit = cluster.declared.migration_speed.filter(|_| !moves.is_empty());
-    let entry = cluster.state;
+
     if cluster.topology.is_none()
-        || limit.is_none() && !entry.is_some_and(|state| state.is_migration_limited)
+        || limit.is_none() && !cluster.state.is_some_and(|state| state.is_migration_limited)
     {
         return None;
     }

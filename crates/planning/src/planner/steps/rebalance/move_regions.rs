@@ -137,7 +137,7 @@ pub fn runnable_moves(
     }
     let colocations = planned.closer(regions.locations);
     let (is_allowed, found) =
-        Colocation::new(cluster.name, &colocations, cause).allows(input, "Some moves are skipped");
+        Colocation::new(cluster, &colocations, cause).allows(input, "Some moves are skipped");
     plan.findings.merge(found);
     if !is_allowed {
         planned.drop_groups(&colocations);

@@ -26,9 +26,7 @@ pub fn steps(
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Vec<FutureGroups> {
-    let Some(topology) = cluster.topology else {
-        return Vec::new();
-    };
+    let Some(topology) = cluster.topology else { return Vec::new() };
     let filled = members_of(cluster.declared, cluster, |choice| choice == ScaleOut::Split);
     let pools = cluster.pools.iter();
     let pool = pools

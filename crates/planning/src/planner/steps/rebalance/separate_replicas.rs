@@ -114,7 +114,7 @@ fn warn(
     let note = format!(
         "Warning: risk of downtime or data loss. {} of {} {} several replicas {}. {fix}",
         count(groups, cluster.engine.info().terms.group),
-        &cluster.address,
+        cluster.address,
         if groups == 1 { "has" } else { "have" },
         place(domain),
     );

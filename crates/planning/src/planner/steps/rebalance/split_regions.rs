@@ -28,9 +28,7 @@ pub fn steps(
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> bool {
-    let Some(topology) = cluster.topology else {
-        return false;
-    };
+    let Some(topology) = cluster.topology else { return false };
     let engine = cluster.engine;
     let filled = members_of(cluster.declared, cluster, |choice| choice == ScaleOut::Split);
     let is_refused = engine
@@ -53,7 +51,7 @@ pub fn steps(
         .unknown
         .iter()
         .for_each(|domain| colocations.add_unknown(&placed, *domain, &all));
-    let (is_allowed, found) = Colocation::new(cluster.name, &colocations, ColocationCause::Split)
+    let (is_allowed, found) = Colocation::new(cluster, &colocations, ColocationCause::Split)
         .allows(input, "Splits are skipped");
     plan.findings.merge(found);
     if !is_allowed {

@@ -20,9 +20,11 @@ use crate::planner::facts::membership::dead_member::{
     DeadMember, ReplacementStatus, ReplacementWork,
 };
 use crate::planner::facts::membership::durations;
+use crate::planner::facts::membership::seed::{
+    can_rejoin_via_peer, needs_cluster_id, uses_temporary_seed,
+};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::free_volumes::{self};
-use crate::planner::facts::{self};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{failed_members, replacements};
 use crate::planner::steps::replace::force_removal::{force_removal, mark_claims};
@@ -45,11 +47,10 @@ impl<'a> MemberReplacement<'a> {
     pub fn find(input: &PlanInput<'a>) -> Option<Self> {
         let (failed, work) = stateful_set::replaced_member(input)?;
         let new_volumes = free_volumes::awaited_volumes(input, failed.pool, failed.ordinal);
-        let seeds_from_peer =
-            facts::membership::seed::can_rejoin_via_peer(input, failed.name, &failed.address);
+        let seeds_from_peer = can_rejoin_via_peer(input, failed.pool.cluster, &failed.address);
         // A pending pod can be older than the pod template.
-        let is_seed = seeds_from_peer
-            || facts::membership::seed::needs_cluster_id(input, failed.name, &failed.address);
+        let is_seed =
+            seeds_from_peer || needs_cluster_id(input, failed.pool.cluster, &failed.address);
         let pod_to_delete = work.pod.filter(|pod| must_delete(input, pod, is_seed));
         Some(Self { failed, work, new_volumes, seeds_from_peer, pod_to_delete })
     }
@@ -202,7 +203,7 @@ fn seed_from_peer(
     let Some((live, variable)) = pool.live.zip(pool.engine().info().seed_variable) else {
         return after;
     };
-    if facts::membership::seed::uses_temporary_seed(input, pool) {
+    if uses_temporary_seed(input, pool) {
         return after;
     }
     let Some(peer) = plan.findings.merge_checked(replacements::running_peer(failed)) else {

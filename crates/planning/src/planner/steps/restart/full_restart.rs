@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::engine::Topology;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::step::{Action, Expect, Risk, Step, StepId, Until};
@@ -41,7 +42,7 @@ pub fn restart_all(
     // A mixed-version cluster never becomes idle. Skip the wait if members are down or the upgrade has begun.
 
     let has_started = versions::images(input, cluster.name).any(|(has, wanted)| has == wanted);
-    if cluster.topology.is_some_and(|topology| topology.all_running()) && !has_started {
+    if cluster.topology.is_some_and(Topology::all_running) && !has_started {
         after = waits::wait_idle(plan, cluster, ALL_POOLS, 0, after);
     }
     let because = if is_down_after_expiry(input, cluster.name) {

@@ -52,9 +52,7 @@ pub fn steps(
     before: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
     let RunningMember { pool, key, pod, address, entry } = *member;
-    let Some(topology) = pool.topology else {
-        return before;
-    };
+    let Some(topology) = pool.topology else { return before };
     let voters = topology.voters.len();
     let Some(voter) = topology.voters.get(address) else { return before };
     if voters < 2 || delays_shutdown(pool.engine(), pod, voters) {

@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use db_engine::cluster::Role;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
-use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::step::{
     Action, Expect, MemberFilter, Risk, Step, StepId, StepName, Until,
 };
@@ -22,8 +21,9 @@ use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::databases::database::is_queryable;
 use crate::planner::facts::databases::versions;
 use crate::planner::facts::membership::durations::ready_seconds;
+use crate::planner::facts::membership::members::{has_old_template, is_restart_requested};
+use crate::planner::facts::membership::quorum::is_indispensable;
 use crate::planner::facts::membership::{dead_member, seed};
-use crate::planner::facts::{self};
 use crate::planner::input::PlanInput;
 use crate::planner::model::cluster::ClusterModel;
 use crate::planner::model::pool::PoolModel;
@@ -65,9 +65,8 @@ impl<'a> RollingRestart<'a> {
         if because.is_none() && seed::uses_temporary_seed(input, pool) {
             return None;
         }
-        let old = live_pods(input, pool).filter(|(_, pod)| {
-            facts::membership::members::has_old_template(input, pool, pod, because.is_some())
-        });
+        let old = live_pods(input, pool)
+            .filter(|(_, pod)| has_old_template(input, pool, pod, because.is_some()));
         let unreachable = unreachable_members(cluster);
         let is_healthy = |(key, pod): &OldPod<'_>| {
             pod.is_ready() && !unreachable.contains(address(input, key).as_str())
@@ -90,11 +89,9 @@ impl<'a> RollingRestart<'a> {
     pub fn steps(&self, input: &PlanInput<'_>, plan: &mut PlanDraft, mut before: BTreeSet<StepId>) {
         let (cluster, pool, because) = (self.cluster, self.pool, self.because.as_deref());
         let (mut ready, broken) = (self.ready.clone(), &self.broken);
-        let set = pool.live;
+
         if let Some(why) = &self.blocker {
-            if input.operation.is_restart()
-                && facts::membership::members::is_restart_requested(input, pool)
-            {
+            if input.operation.is_restart() && is_restart_requested(input, pool) {
                 return plan.findings.merge(quorum::restart_refusals(input, pool));
             }
             let members = count(ready.len() + broken.len(), pool.title);
@@ -107,14 +104,13 @@ impl<'a> RollingRestart<'a> {
             );
             return;
         }
-        let requested = facts::membership::members::is_restart_requested(input, pool).then_some(
-            if input.desired.pods_to_move.is_empty() {
+        let requested =
+            is_restart_requested(input, pool).then_some(if input.desired.pods_to_move.is_empty() {
                 "you requested a restart"
             } else {
                 "the member must move to another node to restore `spread`"
-            },
-        );
-        let why = because.filter(|_| set.is_some()).or(requested);
+            });
+        let why = because.filter(|_| pool.live.is_some()).or(requested);
         let why = why.unwrap_or(
             "its pod template is outdated, and Kubernetes does not replace the pod automatically",
         );
@@ -122,7 +118,7 @@ impl<'a> RollingRestart<'a> {
             ready.extend(broken);
             return restart_all(input, plan, cluster, pool, &ready, before);
         }
-        let live_replicas = set.and_then(|set| set.as_set().replicas());
+        let live_replicas = pool.live.and_then(|set| set.as_set().replicas());
         let live_replicas = live_replicas
             .unwrap_or_else(|| i64::try_from(live_pods(input, pool).count()).unwrap_or(i64::MAX));
         if live_replicas < i64::from(pool.replicas()) {
@@ -132,7 +128,7 @@ impl<'a> RollingRestart<'a> {
         let existing =
             pool.members.iter().filter(|member| i64::from(member.ordinal) < live_replicas);
         let down: BTreeSet<String> = existing
-            .filter(|member| !member.pod.is_some_and(LiveObject::is_serving))
+            .filter(|member| !member.is_serving())
             .map(|member| member.address.clone())
             .chain(broken.iter().map(|(key, _)| address(input, key)))
             .collect();
@@ -168,7 +164,7 @@ impl<'a> RollingRestart<'a> {
             before = handover::steps(input, plan, &member, before);
             let mut step = restart_step(&member, why, before);
             step.upgrades = versions::upgrades(input, &plan.changes, &pool.stateful_set);
-            if facts::membership::quorum::is_indispensable(cluster, pool, topology, &address) {
+            if is_indispensable(cluster, pool, topology, &address) {
                 step.risk = Risk::Stops;
             } else {
                 step.repair = repairs::of_restart(input, plan, pool, pod);
@@ -189,9 +185,7 @@ fn live_pods<'a>(
 /// The members that the database cannot reach, although their pods may be Ready. Empty if at least half of all members appear
 /// unreachable, because that also happens when a new leader has not received heartbeats yet.
 fn unreachable_members<'a>(cluster: &ClusterModel<'a>) -> BTreeSet<&'a str> {
-    let Some(topology) = cluster.topology else {
-        return BTreeSet::new();
-    };
+    let Some(topology) = cluster.topology else { return BTreeSet::new() };
     let unreachable = topology.members.keys().filter(|address| topology.is_unreachable(address));
     let unreachable: BTreeSet<&str> = unreachable.map(String::as_str).collect();
     if unreachable.len() * 2 < topology.members.len() { unreachable } else { BTreeSet::new() }

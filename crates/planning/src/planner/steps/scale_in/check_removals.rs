@@ -27,9 +27,7 @@ pub fn check_with_placement(
     regions: &RegionContext<'_>,
     why: &str,
 ) {
-    let Some((topology, removed)) = removed(plan, cluster) else {
-        return;
-    };
+    let Some((topology, removed)) = removed(plan, cluster) else { return };
     let indexes =
         (0..).zip(&regions.replica_map.members).filter(|(_, address)| removed.contains(*address));
     let (indexes, layout): (BTreeSet<u32>, _) =
@@ -47,9 +45,8 @@ pub fn check_with_placement(
         .unknown
         .iter()
         .for_each(|domain| colocations.add_unknown(&layout, *domain, &groups));
-    plan.findings.merge(
-        Colocation::new(regions.cluster, &colocations, cause).require_consent(regions.input),
-    );
+    plan.findings
+        .merge(Colocation::new(cluster, &colocations, cause).require_consent(regions.input));
 }
 
 /// Checks member removals if the replica placement is unknown, so a replica could move to any member. Requires consent if two
@@ -89,7 +86,7 @@ pub fn check_without_placement(
         FailureDomain::ALL.into_iter().enumerate().filter(is_at_risk).map(|(_, domain)| domain);
     let why = "the database did not report its replica placement";
     plan.findings.merge(
-        Colocation::with_unknown_count(cluster.name, domains, cause(topology, &removed, why))
+        Colocation::with_unknown_count(cluster, domains, cause(topology, &removed, why))
             .require_consent(input),
     );
 }

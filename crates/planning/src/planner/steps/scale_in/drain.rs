@@ -262,9 +262,7 @@ pub fn force_delete(
     member: &DepartingMember,
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    let Some(live) = removal::pod_to_force_delete(input, member) else {
-        return after;
-    };
+    let Some(live) = removal::pod_to_force_delete(input, member) else { return after };
     let left = shrinking.expect_removed(member);
     let until = Until::Gone { object: member.pod.clone() };
     let because = "the member has been removed from the database, and its node is down";

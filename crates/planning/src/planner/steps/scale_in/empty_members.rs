@@ -56,10 +56,10 @@ pub fn steps(
     check(plan, regions, planned, has_statement, is_idle_first(input, plan, cluster.name))?;
     let cause = ColocationCause::for_moves(regions.locations);
     let closer = planned.closer(regions.locations);
-    plan.findings.merge(Colocation::new(cluster.name, &closer, cause).require_consent(input));
+    plan.findings.merge(Colocation::new(cluster, &closer, cause).require_consent(input));
     // The targets must be running, and the database must be idle.
     let stays = |pool: &&PoolModel<'_>| !members::shrinks(input, pool);
-    let joined = cluster.pools.iter().filter(stays).flat_map(|pool| waits::join_steps(pool));
+    let joined = cluster.pools.iter().filter(stays).flat_map(waits::join_steps);
     let mut after = waits_before_removals(plan, cluster.name);
     after.extend(joined.chain(waits::last_statements(plan, cluster.name)));
     Ok(move_regions::steps(input, plan, cluster, regions, planned, moving, after))

@@ -36,9 +36,7 @@ pub fn capacity_without<'a>(
     pool: &DesiredPool,
     without: &BTreeSet<ObjectKey>,
 ) -> usize {
-    let Some(pool) = input.model.pool(&pool.stateful_set) else {
-        return 0;
-    };
+    let Some(pool) = input.model.pool(&pool.stateful_set) else { return 0 };
     let free = |input: &PlanInput<'a>, tier: &Tier| {
         let mut free = free_volumes::free(input, tier);
         free.retain(|volume| !without.contains(*volume));
