@@ -38,11 +38,11 @@ use tsinfra::language::modules::{ExternalInput, no_fetch};
 use tsinfra::language::{ReadContext, StackErrors};
 use tsinfra::live::parsers;
 use tsinfra::lock::{LeaseObserver, LockAvailability, StackLock};
+use tsinfra::model::Model;
 use tsinfra::observed::{DatabaseView, LiveObject, Observed};
 use tsinfra::plan::step::Action;
 use tsinfra::plan::{MembershipSnapshot, Plan, PlanBasis, PlanPurpose, saved};
 use tsinfra::planner::input::{PlanInput, Previewed};
-use tsinfra::planner::model::Model;
 use tsinfra::render::paint::Paint;
 use tsinfra::render::text::wrap;
 use tsinfra::render::{

@@ -66,4 +66,10 @@ impl<'a> Model<'a> {
         let pool = self.pool(set)?;
         Some((pool, pool.members.get(*ordinal).filter(|member| member.key == *pod)?))
     }
+
+    /// The pool that a StatefulSet runs, with its cluster.
+    pub fn cluster_and_pool(&self, set: &ObjectKey) -> Option<(&ClusterModel<'a>, &PoolModel<'a>)> {
+        let pool = self.pool(set)?;
+        Some((self.cluster(&pool.cluster.name)?, pool))
+    }
 }

@@ -69,6 +69,31 @@ impl Rounds {
     }
 }
 
+/// Returns the moves that must finish before each move, for a caller that does not wait for whole
+/// rounds. If a member cannot hold all incoming replicas beside its current ones, a move to that
+/// member follows the moves off it in earlier rounds. `round` gives the round of a move's index.
+pub fn space_dependencies(
+    layout: &Layout,
+    moves: &[ReplicaMove],
+    round: impl Fn(usize) -> u64,
+) -> Vec<Vec<usize>> {
+    let mut peak_bytes = layout.bytes_per_member();
+    let mut outgoing = vec![Vec::new(); peak_bytes.len()];
+    for (index, transfer) in moves.iter().enumerate() {
+        let peak = &mut peak_bytes[transfer.to as usize];
+        *peak = peak.saturating_add(transfer.bytes);
+        outgoing[transfer.from as usize].push(index);
+    }
+    let dependencies = |(index, transfer): (usize, &ReplicaMove)| {
+        if peak_bytes[transfer.to as usize] <= layout.member(transfer.to).capacity {
+            return Vec::new();
+        }
+        let sends = outgoing[transfer.to as usize].iter().copied();
+        sends.filter(|send| round(*send) < round(index)).collect()
+    };
+    moves.iter().enumerate().map(dependencies).collect()
+}
+
 /// A schedule under construction.
 #[derive(Clone)]
 struct Scheduler<'a> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use db_engine::placement::ReplicaMove;
 use db_engine::placement::layout::{Group, Layout, LayoutMember, RegionKind, Replica};
-use db_engine::placement::rounds::Rounds;
+use db_engine::placement::rounds::{Rounds, space_dependencies};
 use proptest::prelude::*;
 
 use crate::config::proptest_config;
@@ -192,6 +192,10 @@ fn nearly_full_member_sends_before_it_receives() {
         assert_eq!(schedule(&moves, &room, at_once).rounds, [[1], [0]]);
     }
     assert_eq!(in_order(&moves, &room).rounds, [[1], [0]]);
+    let dependencies =
+        |room: &[u64]| space_dependencies(&layout(&moves, room), &moves, |index| [1, 0][index]);
+    assert_eq!(dependencies(&room), [vec![1], vec![]]);
+    assert!(dependencies(&[0, 40, 50]).concat().is_empty());
 }
 
 /// If two moves each need the other's space, one exceeds the capacity.

@@ -18,13 +18,13 @@ mod volumes;
 use serde_json::json;
 use tsinfra::inventory::{Inventory, apply_set_id};
 use tsinfra::k8s::object::{LABEL_CLUSTER, LABEL_PART_OF};
+use tsinfra::model::Model;
 use tsinfra::observed::{LiveObject, Observed};
 use tsinfra::plan::step::{Action, Expect, Step, StepId, Until};
 use tsinfra::plan::{MembershipSnapshot, PlanBasis, saved};
 use tsinfra::planner;
 use tsinfra::planner::facts::objects::ownership;
 use tsinfra::planner::input::PlanInput;
-use tsinfra::planner::model::Model;
 use tsinfra::survey::StackSurvey;
 
 use super::sketch::{ClusterSketch, StackSketch, Storage};

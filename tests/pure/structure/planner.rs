@@ -67,7 +67,8 @@ fn facts_use_no_draft_and_rules_add_no_steps() {
 
 #[test]
 fn only_rules_refuse() {
-    let refusals = [".block(", ".refuse(", "RefusalDraft", "Refusal {"];
+    let refusals =
+        [".block(", ".refuse(", "RefusalDraft", "Refusal {", "Findings::blocked", "Rule::"];
     let find = |layer: &str| find_in(&format!("{PLANNER}/{layer}"), &refusals);
     assert!(!find("rules").is_empty(), "the check finds nothing");
     assert_none("move the decision into `rules`", &[find("steps"), find("phases")].concat());

@@ -107,6 +107,16 @@ impl<'a> ClusterModel<'a> {
     pub fn declares(&self, address: &str) -> bool {
         self.pools.iter().any(|pool| pool.addresses.contains(address))
     }
+
+    /// The pool that bootstraps the cluster.
+    pub fn seed_pool(&self) -> Option<&PoolModel<'a>> {
+        self.pools.iter().find(|pool| pool.is_seed)
+    }
+
+    /// The pools whose members store data, in start order.
+    pub fn storage_pools(&self) -> impl Iterator<Item = &PoolModel<'a>> {
+        self.pools.iter().filter(|pool| pool.role.stores_data())
+    }
 }
 
 impl Deref for ClusterModel<'_> {

@@ -1,8 +1,10 @@
 //! A pool as declared, desired, observed and stored in the state.
 
+use std::collections::BTreeSet;
 use std::ops::Deref;
 
-use db_engine::engine::Topology;
+use db_engine::drivers::driver;
+use db_engine::engine::{Engine, Topology};
 use tsinfra_model::inventory::InventoryItem;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::stack::addresses::ResourceAddress;
@@ -54,6 +56,16 @@ impl<'a> PoolModel<'a> {
     /// The replica count of the observed StatefulSet, or zero without one.
     pub fn live_replicas(&self) -> i64 {
         self.live.and_then(|live| live.as_set().replicas()).unwrap_or(0)
+    }
+
+    /// The addresses of the members whose ordinal is at least `first`.
+    pub fn addresses_from(&self, first: i64) -> BTreeSet<String> {
+        let members = self.members.iter().filter(|member| i64::from(member.ordinal) >= first);
+        members.map(|member| member.address.clone()).collect()
+    }
+
+    pub fn engine(&self) -> &'static dyn Engine {
+        driver(self.cluster.engine)
     }
 }
 

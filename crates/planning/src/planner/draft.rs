@@ -10,7 +10,7 @@ use tsinfra_model::plan::drift::StateUpdate;
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::region_impact::RegionImpact;
 use tsinfra_model::plan::step::{MemberFilter, Step, StepId, StepName, Until};
-use tsinfra_model::plan::{PLAN_FORMAT, Plan, PlanPurpose};
+use tsinfra_model::plan::{Change, ChangeOperation, PLAN_FORMAT, Plan, PlanPurpose};
 use tsinfra_model::stack::Repair;
 
 use crate::planner::draft_steps::DraftSteps;
@@ -81,6 +81,18 @@ impl PlanDraft {
         let added = add(self);
         self.repair = outer;
         added
+    }
+
+    /// Records a change that shows no fields.
+    pub fn record(
+        &mut self,
+        key: &ObjectKey,
+        operation: ChangeOperation,
+        reason: &str,
+        summary: String,
+    ) {
+        let change = Change { operation, reason: reason.to_owned(), summary, fields: Vec::new() };
+        self.changes.insert(key.clone(), change);
     }
 
     pub fn add_step(&mut self, id: impl Into<StepId>, mut step: Step) -> StepId {

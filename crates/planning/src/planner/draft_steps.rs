@@ -69,9 +69,13 @@ impl DraftSteps {
             self.subjects.entry(name).or_default().insert(id.clone());
         }
         match map(self).get_mut(&id) {
-            None => drop(map(self).insert(id, (step, after))),
+            None => {
+                map(self).insert(id, (step, after));
+            }
             Some((first, before)) if *first == step && after.is_subset(before) => {}
-            Some((_, before)) => drop(before.insert(id)),
+            Some((_, before)) => {
+                before.insert(id);
+            }
         }
     }
 
@@ -150,7 +154,7 @@ impl DraftSteps {
         let mut kept: BTreeSet<StepId> = required.difference(&skipped).cloned().collect();
         kept.extend(all.keys().cloned());
         let mut dependents: BTreeMap<StepId, usize> = BTreeMap::new();
-        for id in all.values().flat_map(|(_, after)| after).filter(|it| milestones.contains_key(it))
+        for id in all.values().flat_map(|(_, after)| after).filter(|id| milestones.contains_key(id))
         {
             *dependents.entry(id.clone()).or_default() += 1;
         }
@@ -166,7 +170,7 @@ impl DraftSteps {
             }
         }
         let build = |(id, (step, mut after)): (StepId, StepEntry)| {
-            let more: Vec<_> = after.iter().filter_map(|it| inherited.get(it)).flatten().collect();
+            let more: Vec<_> = after.iter().filter_map(|id| inherited.get(id)).flatten().collect();
             after.retain(|before| kept.contains(before));
             after.extend(more.into_iter().cloned());
             (id, Step { after, ..step })

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use db_engine::engine::Unsupported;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::drift::Drift;
 use tsinfra_model::plan::remedy::{MemberFix, Remedy};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, FieldConflict, Refusal};
 
-use crate::planner::refusal::RefusalDraft;
+use crate::planner::input::PlanInput;
 
 pub type Changes = BTreeMap<ObjectKey, Change>;
 
@@ -34,7 +35,44 @@ pub struct Findings {
     pub drift: Vec<Drift>,
 }
 
+/// The result of a check that also computes a value.
+#[must_use]
+pub struct Checked<T> {
+    /// `None` if the check refused, or found nothing to do.
+    pub value: Option<T>,
+    pub findings: Findings,
+}
+
 impl Findings {
+    /// The findings of a check that has one refusal and nothing else.
+    pub fn blocked(
+        address: impl ToString,
+        rule: Rule,
+        reason: impl Into<String>,
+        help: impl Into<String>,
+    ) -> Self {
+        let mut found = Self::default();
+        found.block(address, rule, reason, help);
+        found
+    }
+
+    /// Ends a check with its value, or else with a refusal.
+    pub fn conclude<T>(
+        mut self,
+        address: impl ToString,
+        rule: Rule,
+        result: Result<T, RefusalDraft>,
+    ) -> Checked<T> {
+        let value = result.map_err(|refusal| self.refuse(address, rule, refusal)).ok();
+        Checked { value, findings: self }
+    }
+
+    /// Appends the findings of a later check, and returns that check's value.
+    pub fn merge_checked<T>(&mut self, later: Checked<T>) -> Option<T> {
+        self.merge(later.findings);
+        later.value
+    }
+
     pub fn block(
         &mut self,
         address: impl ToString,
@@ -48,12 +86,36 @@ impl Findings {
     /// Adds a refusal that may offer consents or a fix for a member.
     pub fn refuse(&mut self, address: impl ToString, rule: Rule, refusal: RefusalDraft) {
         let RefusalDraft { reason, help, consents, remedy } = refusal;
-        if let Some((member, fix)) = remedy.map(|it| *it) {
+        if let Some((member, fix)) = remedy.map(|remedy| *remedy) {
             let refused = (rule == Rule::Replace).then(|| reason.clone());
             self.refused_remedies.insert(member, Remedy { fix, refused });
         }
         let address = address.to_string();
         self.refusals.insert(Refusal { address, rule, reason, help, consents });
+    }
+
+    /// Returns true if the user has given `consent`, and then records that the plan uses it.
+    pub fn use_consent(&mut self, input: &PlanInput<'_>, consent: &str) -> bool {
+        let is_given = input.has_consent(consent);
+        self.used_consents.extend(is_given.then(|| consent.to_owned()));
+        is_given
+    }
+
+    /// Like [`Self::use_consent`], but without the consent also adds `refusal`, which then offers it.
+    pub fn require_consent(
+        &mut self,
+        input: &PlanInput<'_>,
+        consent: &str,
+        address: impl ToString,
+        rule: Rule,
+        mut refusal: RefusalDraft,
+    ) -> bool {
+        let is_given = self.use_consent(input, consent);
+        if !is_given {
+            refusal.consents.insert(0, consent.to_owned());
+            self.refuse(address, rule, refusal);
+        }
+        is_given
     }
 
     /// Adds a note, unless it is a duplicate.
@@ -115,4 +177,49 @@ impl FromIterator<Self> for Findings {
         all.into_iter().for_each(|later| found.merge(later));
         found
     }
+}
+
+/// The reason and fix for a refusal, before its resource address and refusal code are attached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RefusalDraft {
+    /// Why the plan is refused, as a clause rather than a full sentence.
+    pub reason: String,
+    pub help: String,
+    /// The `--consent` addresses that the help text offers to override the refusal.
+    pub consents: Vec<String>,
+    /// The affected member's pod name and its fix, if `help` describes one.
+    pub remedy: Option<Box<(String, MemberFix)>>,
+}
+
+impl RefusalDraft {
+    pub fn new(reason: impl Into<String>, help: impl Into<String>) -> Self {
+        Self { reason: reason.into(), help: help.into(), consents: Vec::new(), remedy: None }
+    }
+
+    #[must_use]
+    pub fn with_remedy(self, member: &str, fix: MemberFix) -> Self {
+        Self { remedy: Some(Box::new((member.to_owned(), fix))), ..self }
+    }
+
+    #[must_use]
+    pub fn with_consents(self, consents: impl IntoIterator<Item = impl ToString>) -> Self {
+        Self { consents: consents.into_iter().map(|consent| consent.to_string()).collect(), ..self }
+    }
+
+    #[must_use]
+    pub fn with_prefix(self, name: &str) -> Self {
+        Self { reason: format!("{name}: {}", self.reason), ..self }
+    }
+}
+
+impl From<Unsupported> for RefusalDraft {
+    fn from(unsupported: Unsupported) -> Self {
+        Self::new(unsupported.reason, unsupported.help)
+    }
+}
+
+pub fn consent_flags(consents: &[String]) -> String {
+    let consent_flags: Vec<String> =
+        consents.iter().map(|consent| format!("--consent {consent}")).collect();
+    consent_flags.join(" ")
 }

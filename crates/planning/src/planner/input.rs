@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tsinfra_model::inventory::{ClusterState, InventoryItem};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::operation::Operation;
@@ -12,7 +13,7 @@ use tsinfra_model::world::Preview;
 
 use crate::desired::Desired;
 use crate::desired::naming::Renames;
-use crate::planner::model::Model;
+use crate::model::Model;
 
 /// The planner's complete input. The same input produces the same plan, byte for byte.
 #[derive(Clone, Copy)]
@@ -35,21 +36,37 @@ pub struct PlanInput<'a> {
     pub moved: &'a MovedGroups,
 }
 
-impl PlanInput<'_> {
+impl<'a> PlanInput<'a> {
     pub fn purpose(&self) -> PlanPurpose {
         self.operation.purpose()
     }
 
     /// The pods of the members that the user has declared permanently lost, with `tsinfra replace` or `--consent Pod/...`.
     pub fn declared_lost(&self) -> BTreeSet<ObjectKey> {
-        let consented = self.consents.iter().filter_map(|it| it.parse::<ObjectKey>().ok());
+        let consented =
+            self.consents.iter().filter_map(|consent| consent.parse::<ObjectKey>().ok());
         let mut pods: BTreeSet<ObjectKey> = consented.filter(|key| key.kind == Kind::Pod).collect();
         pods.extend(self.operation.replaced_pod().cloned());
         pods
     }
 
+    /// A cluster's entry in the state, even if the stack no longer declares the cluster.
+    pub fn cluster_state(&self, name: &str) -> Option<&'a ClusterState> {
+        self.observed.inventory.as_ref()?.clusters.get(name)
+    }
+
+    /// An object's entry in the state.
+    pub fn state_item(&self, key: &ObjectKey) -> Option<&'a InventoryItem> {
+        self.observed.inventory.as_ref()?.items.get(key)
+    }
+
+    /// True if the user passed `--consent` with this address.
+    pub fn has_consent(&self, address: impl ToString) -> bool {
+        self.consents.contains(&address.to_string())
+    }
+
     pub fn is_declared_lost(&self, pod: &ObjectKey) -> bool {
-        self.operation.replaced_pod() == Some(pod) || self.consents.contains(&pod.to_string())
+        self.operation.replaced_pod() == Some(pod) || self.has_consent(pod)
     }
 }
 

@@ -6,17 +6,18 @@ pub mod storage;
 pub mod databases;
 pub mod maintenance;
 
-use self::databases::{certificates, database_identity, login, versions};
-use self::membership::{failed_members, node_volumes, quorum, removals, shape};
-use self::objects::{admission, changes, drift, network, omissions, state_size};
-use self::storage::{
-    claim_expansion, directories, interrupted_destroy, kept_data, missing_volumes, stale_claims,
-    static_volumes, terminating_claims, tiers, volume_owner,
-};
+use self::objects::takeover;
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
+use crate::planner::rules::databases::{certificates, clients, database_identity, login, versions};
+use crate::planner::rules::membership::{failed_members, node_volumes, quorum, removals, shape};
+use crate::planner::rules::objects::{admission, changes, drift, omissions, pod_options, refused};
+use crate::planner::rules::storage::{
+    claim_expansion, directories, interrupted_destroy, kept_data, missing_volumes, stale_claims,
+    static_volumes, terminating_claims, tiers,
+};
 
 /// A planner check. The variants differ in what the check's function takes and returns.
 enum Check {
@@ -36,19 +37,19 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Cluster(omissions::report),
     Check::Stack(shape::check_names),
     Check::Stack(shape::check),
-    Check::Cluster(objects::unmanaged::warn_second_cluster),
-    Check::Cluster(objects::takeover::check_recorded),
-    Check::Stack(state_size::check),
+    Check::Cluster(takeover::warn_second_cluster),
+    Check::Cluster(takeover::check_recorded),
+    Check::Stack(refused::check_state_size),
     Check::Stack(objects::job_images::check_release),
-    Check::Cluster(network::warn_new_policy),
-    Check::Pool(objects::pod_patch::check),
+    Check::Cluster(clients::warn_new_network_policy),
+    Check::Pool(pod_options::check_patch),
     Check::Stack(login::check),
     Check::Cluster(login::check_missing_secret),
     Check::Stack(login::warn_insecure),
     Check::Stack(login::warn),
-    Check::Cluster(databases::clients::note_unexposed),
-    Check::Cluster(databases::clients::note_node_port),
-    Check::Stack(databases::clients::warn_outputs),
+    Check::Cluster(clients::note_unexposed),
+    Check::Cluster(clients::note_node_port),
+    Check::Stack(clients::warn_outputs),
     Check::Cluster(certificates::check),
     Check::Cluster(databases::client_tls::check),
     Check::Stack(certificates::report_renewal),
@@ -58,7 +59,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(tiers::check_classes),
     Check::Stack(tiers::check_volumes),
     Check::Stack(static_volumes::check),
-    Check::Pool(volume_owner::check),
+    Check::Pool(pod_options::check_volume_owner),
     Check::AfterFindings(node_volumes::check),
     Check::Pool(membership::spread::check),
     Check::Stack(directories::check),
@@ -88,8 +89,10 @@ pub fn before_steps(input: &PlanInput<'_>) -> (Changes, Findings) {
     for check in BEFORE_STEPS {
         found.merge(match check {
             Check::Stack(rule) => rule(input),
-            Check::Cluster(rule) => input.model.clusters.iter().map(|it| rule(input, it)).collect(),
-            Check::Pool(rule) => input.model.pools().map(|it| rule(input, it)).collect(),
+            Check::Cluster(rule) => {
+                input.model.clusters.iter().map(|cluster| rule(input, cluster)).collect()
+            }
+            Check::Pool(rule) => input.model.pools().map(|pool| rule(input, pool)).collect(),
             Check::AfterFindings(rule) => rule(input, &found),
             Check::AfterChanges(rule) => rule(input, &changes),
             Check::Diff(rule) => {

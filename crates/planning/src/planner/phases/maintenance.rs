@@ -3,17 +3,16 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::plan::operation::Maintenance;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::StepId;
 use tsinfra_model::wording::summarize_names;
 
-use super::{limit_moves, move_regions};
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::membership::residents::{
-    Resident, VacatedNode, {self},
-};
+use crate::planner::facts::membership::residents;
+use crate::planner::facts::membership::residents::{Resident, VacatedNode};
 use crate::planner::input::PlanInput;
-use crate::planner::rules::maintenance::{vacated, vacating};
+use crate::planner::phases::{limit_moves, move_regions};
+use crate::planner::rules::maintenance::relocation::refuse_immovable;
+use crate::planner::rules::maintenance::vacating;
 use crate::planner::steps::maintenance::relocate::Relocation;
 use crate::planner::steps::maintenance::{start, stop, vacate};
 use crate::planner::steps::rebalance::redistribute;
@@ -22,14 +21,14 @@ use crate::planner::steps::storage::label_claims;
 pub(super) fn plan(input: &PlanInput<'_>, plan: &mut PlanDraft, task: &Maintenance) {
     let named = |names: &BTreeSet<String>| {
         let clusters = input.model.clusters.iter();
-        clusters.filter(|it| names.contains(it.address.name())).collect::<Vec<_>>()
+        clusters.filter(|cluster| names.contains(cluster.address.name())).collect::<Vec<_>>()
     };
     match task {
         Maintenance::Stop(names) => {
-            named(names).into_iter().for_each(|it| stop::steps(input, plan, it))
+            named(names).into_iter().for_each(|cluster| stop::steps(input, plan, cluster))
         }
         Maintenance::Start(names) => {
-            named(names).into_iter().for_each(|it| start::steps(input, plan, it))
+            named(names).into_iter().for_each(|cluster| start::steps(input, plan, cluster))
         }
         Maintenance::Vacate(_) => vacate_node(input, plan),
     }
@@ -38,10 +37,11 @@ pub(super) fn plan(input: &PlanInput<'_>, plan: &mut PlanDraft, task: &Maintenan
 /// Restarts the members that can follow their volumes, then moves one member off its local volumes. Later plans move the others.
 fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     let Some(node) = VacatedNode::requested(input) else { return };
-    plan.conclusions = vacated::conclusions(input, node);
-    let clusters = input.model.clusters.iter().map(|it| (it, node.residents(it)));
+    plan.conclusions = vacating::conclusions(input, node);
+    let clusters = input.model.clusters.iter().map(|cluster| (cluster, node.residents(cluster)));
     let clusters: Vec<(_, Vec<Resident<'_>>)> = clusters.collect();
-    let all: Vec<Resident<'_>> = clusters.iter().flat_map(|(_, it)| it).copied().collect();
+    let all: Vec<Resident<'_>> =
+        clusters.iter().flat_map(|(_, residents)| residents).copied().collect();
     plan.findings.merge(vacating::check(input, node, &all));
     let next = residents::next_move(input);
     let mut later = Vec::new();
@@ -50,7 +50,7 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             continue;
         }
         let refusals = plan.findings.refusals.len();
-        if !vacate::recover(input, plan, (node, cluster), residents)
+        if !vacate::recover(input, plan, node, cluster, residents)
             || plan.findings.refusals.len() > refusals
         {
             continue;
@@ -62,13 +62,15 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         } else {
             vacate::restart(input, plan, cluster, residents)
         };
-        for resident in residents.iter().filter(|it| it.is_pinned && !vacating::is_voter(it)) {
-            let is_next = next.is_some_and(|it| it.member.key == resident.member.key);
+        for resident in
+            residents.iter().filter(|resident| resident.is_pinned && !vacating::is_voter(resident))
+        {
+            let is_next = next.is_some_and(|next| next.member.key == resident.member.key);
             let relocation =
                 (is_next || !is_resumed).then(|| Relocation::new(input, plan, *resident));
             match relocation.flatten() {
                 Some(relocation) if is_next => {
-                    relocate(input, plan, (resident, &relocation), restarted.clone())
+                    relocate(input, plan, resident, &relocation, restarted.clone())
                 }
                 _ => later.push(resident.member.key.name.as_str()),
             }
@@ -87,17 +89,7 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 
     // An empty plan reports the node as vacated.
     if !all.is_empty() && plan.steps.all().len() == 0 && !plan.findings.is_refused() {
-        let names: Vec<&str> = all.iter().map(|it| it.member.key.name.as_str()).collect();
-        let reason = format!(
-            "these members are on the node, but cannot move now: {}",
-            summarize_names(&names)
-        );
-        plan.findings.block(
-            node.name,
-            Rule::Vacate,
-            reason,
-            "run `tsinfra status STACK` for the next step",
-        );
+        plan.findings.merge(refuse_immovable(node, &all));
     }
 }
 
@@ -105,15 +97,21 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 fn relocate(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (resident, relocation): (&Resident<'_>, &Relocation<'_>),
+    resident: &Resident<'_>,
+    relocation: &Relocation<'_>,
     mut after: BTreeSet<StepId>,
 ) {
-    let cluster = (resident.cluster.name, resident.cluster.desired);
+    let cluster = resident.cluster;
     if relocation.removes_member() {
         after = [vacate::wait_before_drain(plan, resident.cluster, after)].into();
     }
     let evacuation = redistribute::forecast_evacuation(input, plan, cluster);
-    relocation.steps(input, plan, after, evacuation.as_ref().is_some_and(|it| it.can_empty));
+    relocation.steps(
+        input,
+        plan,
+        after,
+        evacuation.as_ref().is_some_and(|forecast| forecast.can_empty),
+    );
     if relocation.holds_replicas() {
         move_regions(input, plan, cluster, evacuation);
     }

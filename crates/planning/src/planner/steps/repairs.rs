@@ -13,12 +13,13 @@ use tsinfra_model::observed::certificates::served::ANNOTATION_PREVIOUS_EXPIRY;
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 use tsinfra_model::stack::Repair;
 
-use crate::desired::{DesiredPool, certificates};
+use crate::desired::certificates;
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::members;
 use crate::planner::findings::Changes;
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
 
 /// The prefix of the pod annotations that change with the content of a TLS Secret.
 const TLS_ANNOTATIONS: &str = "tsinfra.dev/tls-";
@@ -46,7 +47,7 @@ pub fn of_update(
 pub fn of_restart(
     input: &PlanInput<'_>,
     plan: &PlanDraft,
-    pool: &DesiredPool,
+    pool: &PoolModel<'_>,
     pod: &LiveObject,
 ) -> Option<Repair> {
     if plan.renewals.contains(&pool.stateful_set) {
@@ -60,7 +61,7 @@ pub fn of_restart(
 pub fn of_recovery(
     input: &PlanInput<'_>,
     plan: &PlanDraft,
-    pool: &DesiredPool,
+    pool: &PoolModel<'_>,
     pod: &LiveObject,
 ) -> Option<Repair> {
     let responds = input.model.pool(&pool.stateful_set).is_some_and(|pool| pool.topology.is_some());
@@ -86,7 +87,7 @@ fn was_applied(input: &PlanInput<'_>, plan: &PlanDraft, key: &ObjectKey) -> bool
         Kind::Secret => false,
         kind => kind.info().phase == KindPhase::Support,
     };
-    let item = input.observed.inventory.as_ref().and_then(|state| state.items.get(key));
+    let item = input.state_item(key);
     is_restorable
         && item.zip(input.desired.objects.get(key)).is_some_and(|(item, object)| {
             item.is_expected() && item.is_last_applied(&object.manifest)
@@ -95,7 +96,7 @@ fn was_applied(input: &PlanInput<'_>, plan: &PlanDraft, key: &ObjectKey) -> bool
 
 /// True if a restart gives a pod nothing new: its StatefulSet does not change, and no rollout is
 /// unfinished.
-fn keeps_template(input: &PlanInput<'_>, plan: &PlanDraft, pool: &DesiredPool) -> bool {
+fn keeps_template(input: &PlanInput<'_>, plan: &PlanDraft, pool: &PoolModel<'_>) -> bool {
     !plan.changes.contains_key(&pool.stateful_set) && !members::is_rolling(input, pool)
 }
 

@@ -22,6 +22,7 @@ use db_engine::placement::fill::{
 };
 use db_engine::placement::layout::{Layout, LayoutMember, MoveRole};
 use db_engine::placement::replica_map::ReplicaMap;
+use db_engine::placement::rounds::Rounds;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::Observed;
@@ -31,14 +32,13 @@ use tsinfra_model::plan::region_impact::leaders::LeaderCounts;
 use tsinfra_model::stack::Stack;
 
 use crate::desired::{Desired, DesiredCluster, DesiredPool, members};
+use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::future_groups::FutureGroups;
-use crate::planner::facts::databases::regions::moves::{
-    schedule, schedule_sequentially, summarize_moves,
-};
+use crate::planner::facts::databases::regions::moves::{schedule_sequentially, summarize_moves};
 use crate::planner::facts::databases::regions::shares::{PlannedMoves, balance_goal};
+use crate::planner::facts::membership::members::pool_bytes;
 use crate::planner::facts::membership::{residents, retired_pools};
-use crate::planner::facts::storage::expansion;
 use crate::planner::input::PlanInput;
 
 /// How far a member's data may deviate from its fair share and still count as balanced, in thousandths.
@@ -54,11 +54,9 @@ pub fn clusters_needing_replica_map(
     let has_failed =
         |member: &TopologyMember| member.state == MemberState::Unknown && member.regions > 0;
     let needs_replica_map = |(name, cluster): &(&String, &DesiredCluster)| {
-        let Some(reported) = observed.topology(name) else {
-            return false;
-        };
+        let Some(reported) = observed.topology(name) else { return false };
         operation.vacated_node().is_some()
-            || has_storage_changes((stack, desired, observed), name, cluster)
+            || has_storage_changes(stack, desired, observed, name, cluster)
             || separation::required_domain(stack, name).is_some()
                 && separation::movable_replicas(observed, cluster).is_some()
             || driver(cluster.database.engine).info().can_move_groups
@@ -68,13 +66,15 @@ pub fn clusters_needing_replica_map(
 }
 
 /// True if a cluster's regions may move, because its storage members change or must be rebalanced or emptied.
-pub fn may_move(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> bool {
+pub fn may_move(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
     input.operation.vacated_node().is_some()
-        || has_storage_changes((input.stack, input.desired, input.observed), name, cluster)
+        || has_storage_changes(input.stack, input.desired, input.observed, cluster.name, cluster)
 }
 
 fn has_storage_changes(
-    (stack, desired, observed): (&Stack, &Desired, &Observed),
+    stack: &Stack,
+    desired: &Desired,
+    observed: &Observed,
     name: &str,
     cluster: &DesiredCluster,
 ) -> bool {
@@ -95,9 +95,7 @@ fn has_storage_changes(
         pools.into_iter().any(|pool| pool.scale_out != ScaleOut::None)
     };
     let empties_members = |name: &str, cluster: &DesiredCluster| {
-        let Some(reported) = observed.topology(name) else {
-            return false;
-        };
+        let Some(reported) = observed.topology(name) else { return false };
         let mut pools = cluster.pools.iter().filter(|pool| !pool.role.stores_data());
         pools.any(|pool| {
             let listed_members =
@@ -118,21 +116,18 @@ type NewMember = (String, u64);
 /// belongs to a pool that no longer includes it.
 fn membership_changes(
     input: &PlanInput<'_>,
-    name: &str,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
     replica_map: &ReplicaMap,
 ) -> (Vec<NewMember>, BTreeSet<u32>) {
-    let retired = retired_pools::pools(input, name, cluster);
-    let pools = || cluster.pools.iter().chain(&retired).filter(|pool| pool.role.stores_data());
+    let retired = retired_pools::pools(input, cluster);
+    let pools =
+        || cluster.desired.pools.iter().chain(&retired).filter(|pool| pool.role.stores_data());
     let wanted: BTreeSet<&String> = pools().flat_map(|pool| &pool.addresses).collect();
     let listed: BTreeSet<&String> = replica_map.members.iter().collect();
-    let size = |pool: &DesiredPool| {
-        let set = input.desired.objects.get(&pool.stateful_set);
-        set.map_or(0, |set| expansion::data_bytes(input, &set.manifest))
-    };
+
     let joins = |pool: &DesiredPool| {
-        let new = pool.addresses.iter().filter(|it| !listed.contains(it)).cloned();
-        new.zip(std::iter::repeat(size(pool))).collect::<Vec<NewMember>>()
+        let new = pool.addresses.iter().filter(|address| !listed.contains(address)).cloned();
+        new.zip(std::iter::repeat(pool_bytes(input, pool))).collect::<Vec<NewMember>>()
     };
     let mut joining: Vec<NewMember> = pools().flat_map(joins).collect();
     joining.sort_by_key(|(address, _)| names::ordinal_of(address));
@@ -143,7 +138,7 @@ fn membership_changes(
         };
         pools().any(|pool| ordinal_in_set(&pool.stateful_set).is_some())
     };
-    let moved = residents::next_move(input).map(|it| it.member.address);
+    let moved = residents::next_move(input).map(|resident| resident.member.address);
     let is_surplus = |address: &String| {
         !wanted.contains(address) && belongs_to_pool(address) || moved == Some(address)
     };
@@ -174,7 +169,7 @@ impl RegionContext<'_> {
         let mut layout = layout::build(self.input, self.replica_map, self.joining, self.locations);
         let cluster = self.input.desired.clusters.get(self.cluster).into_iter();
         let compute_members =
-            cluster.flat_map(|it| &it.pools).filter(|pool| !pool.role.stores_data());
+            cluster.flat_map(|cluster| &cluster.pools).filter(|pool| !pool.role.stores_data());
         let compute_members: BTreeSet<&String> =
             compute_members.flat_map(|pool| &pool.addresses).collect();
         let members = (0..)
@@ -202,11 +197,14 @@ impl RegionContext<'_> {
 pub fn base_impact(context: &RegionContext<'_>, departing: &BTreeSet<u32>) -> RegionImpact {
     let layout = &context.replica_map.layout;
     let (on_one_node, in_one_zone) = layout::count_colocated(&context.layout());
-    let holders: BTreeSet<usize> = layout.all_holders().iter().map(|it| *it as usize).collect();
+    let holders: BTreeSet<usize> =
+        layout.all_holders().iter().map(|index| *index as usize).collect();
     let topology = context.input.observed.topology(context.cluster);
     // Count leaving members, which still hold replicas, but not empty compute members.
     let is_compute_member = |index: usize| {
-        topology.is_some_and(|it| it.compute_members.contains(&context.replica_map.members[index]))
+        topology.is_some_and(|topology| {
+            topology.compute_members.contains(&context.replica_map.members[index])
+        })
     };
     let stores = |(index, member): &(usize, &LayoutMember)| {
         member.move_role != MoveRole::Frozen
@@ -221,7 +219,7 @@ pub fn base_impact(context: &RegionContext<'_>, departing: &BTreeSet<u32>) -> Re
         bytes: context.replica_map.has_sizes.then_some(layout.total_bytes()),
         members: count(storage_members.count()),
         joining: count(context.joining.len()),
-        departing: departing.iter().map(|it| context.name(*it)).collect(),
+        departing: departing.iter().map(|index| context.name(*index)).collect(),
         on_one_node,
         in_one_zone,
         leaders: topology.and_then(LeaderCounts::from_topology),
@@ -246,19 +244,19 @@ pub fn impact(
         layout = layout.with_uniform_sizes().unwrap_or(layout);
         let wanted = balance_goal(&layout, TOLERANCE);
         impact.moving = fill::fill(&layout, wanted).ok().map(|found| {
-            let ordered = schedule(&layout, &found.moves, 1);
-            summarize_moves(context, &layout, wanted, (&found, &ordered))
+            let ordered = Rounds::concurrent(&layout, &found.moves, 1);
+            summarize_moves(context, &layout, wanted, &found, &ordered)
         });
         return Ok((impact, None));
     }
     departing.iter().for_each(|member| layout.set_move_role(*member, MoveRole::Draining));
-    let (found, apart) = evacuate::evacuate_with_widest_separation(&layout, TOLERANCE)?;
-    let wanted = PlacementGoal { separation: apart, tolerance: TOLERANCE };
+    let (found, separation) = evacuate::evacuate_with_widest_separation(&layout, TOLERANCE)?;
+    let wanted = PlacementGoal { separation, tolerance: TOLERANCE };
     let ordered = match engine.info().max_concurrent_moves.filter(|_| context.chooses_targets) {
-        Some(at_once) => schedule(&layout, &found.moves, at_once),
+        Some(at_once) => Rounds::concurrent(&layout, &found.moves, at_once),
         None => schedule_sequentially(&found.moves),
     };
-    impact.moving = Some(summarize_moves(context, &layout, wanted, (&found, &ordered)));
+    impact.moving = Some(summarize_moves(context, &layout, wanted, &found, &ordered));
     Ok((impact, Some(PlannedMoves { layout, goal: wanted, outcome: found })))
 }
 
@@ -266,23 +264,16 @@ pub fn count(number: usize) -> u64 {
     u64::try_from(number).unwrap_or(u64::MAX)
 }
 
-/// True if a cluster's engine lets tsinfra choose which members receive the replicas of leaving members.
-pub fn can_choose_targets(input: &PlanInput<'_>, name: &str) -> bool {
-    let declared = input.stack.clusters.get(name);
-    declared.is_some_and(|cluster| driver(cluster.engine).info().can_move_groups)
-}
-
 /// Returns the replica layout after running migrations finish, the joining members, and the indexes of the leaving
 /// members.
 pub fn expected_layout<'a>(
     input: &PlanInput<'_>,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     replica_map: &'a ReplicaMap,
 ) -> (Cow<'a, ReplicaMap>, Vec<NewMember>, BTreeSet<u32>) {
-    let (joining, departing) = membership_changes(input, name, cluster, replica_map);
-    let cluster = input.model.cluster(name);
-    let after_migrations = cluster.and_then(|it| {
-        after_migrations::predict_replica_map(it.declared, replica_map, it.topology?, &departing)
+    let (joining, departing) = membership_changes(input, cluster, replica_map);
+    let after_migrations = cluster.topology.and_then(|topology| {
+        after_migrations::predict_replica_map(cluster.declared, replica_map, topology, &departing)
     });
     (after_migrations.map_or(Cow::Borrowed(replica_map), Cow::Owned), joining, departing)
 }

@@ -4,6 +4,7 @@ use tsinfra_model::backup::task::RestoreTarget;
 use tsinfra_model::stack::RestoreSource;
 
 use crate::desired::services;
+use crate::model::cluster::ClusterModel;
 use crate::planner::input::PlanInput;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,8 +19,8 @@ pub enum ClusterRestore<'a> {
 
 /// True if the state records an unfinished restore of this database, or of the whole cluster for an empty name.
 pub fn is_recorded(input: &PlanInput<'_>, cluster: &str, database: &str) -> bool {
-    let state = input.observed.inventory.as_ref().and_then(|it| it.clusters.get(cluster));
-    state.is_some_and(|it| it.restoring.contains(database))
+    let state = input.cluster_state(cluster);
+    state.is_some_and(|state| state.restoring.contains(database))
 }
 
 /// The consent that admits clients to a cluster whose restore is incomplete.
@@ -27,17 +28,15 @@ pub fn skip_consent(input: &PlanInput<'_>, cluster: &str) -> String {
     format!("{}.incomplete-restore", input.stack.cluster_address(cluster))
 }
 
-pub fn cluster_restore<'a>(input: &PlanInput<'a>, name: &str) -> ClusterRestore<'a> {
-    let (Some(declared), Some(desired)) =
-        (input.stack.clusters.get(name), input.desired.clusters.get(name))
-    else {
-        return ClusterRestore::None;
-    };
+pub fn cluster_restore<'a>(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'a>,
+) -> ClusterRestore<'a> {
+    let ClusterModel { name, declared, .. } = *cluster;
     let observed = input.observed;
     let is_new = || {
-        let mut sets = desired.pools.iter().map(|pool| &pool.stateful_set);
         observed.sets_of(name).next().is_none()
-            && sets.all(|set| observed.claims_of(set).next().is_none())
+            && cluster.sets().all(|set| observed.claims_of(set).next().is_none())
     };
     match (&declared.restore, is_recorded(input, name, "")) {
         (None, false) => ClusterRestore::None,
@@ -46,9 +45,9 @@ pub fn cluster_restore<'a>(input: &PlanInput<'a>, name: &str) -> ClusterRestore<
         }
         (Some(source), _) if is_new() => ClusterRestore::Due(source, RestoreTarget::New),
         (Some(source), true) => ClusterRestore::Due(source, RestoreTarget::Resumed),
-        (None, true) if !is_new() => ClusterRestore::Abandoned {
-            is_confirmed: input.consents.contains(&skip_consent(input, name)),
-        },
+        (None, true) if !is_new() => {
+            ClusterRestore::Abandoned { is_confirmed: input.has_consent(skip_consent(input, name)) }
+        }
         _ => ClusterRestore::None,
     }
 }

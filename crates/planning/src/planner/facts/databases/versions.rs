@@ -28,7 +28,7 @@ pub const ALL_POOLS: &str = "all";
 
 /// Returns the release that a cluster runs after the apply: the one in `image.tag`, or else `version`.
 pub fn release<'a>(input: &PlanInput<'_>, cluster: &'a Cluster) -> &'a str {
-    let is_own_number = input.consents.contains(&tag_consent(input, cluster));
+    let is_own_number = input.has_consent(tag_consent(input, cluster));
     tagged_release(input, cluster).filter(|_| !is_own_number).unwrap_or(&cluster.version)
 }
 
@@ -148,7 +148,9 @@ fn version_of(image: &str) -> Option<&str> {
 /// Returns the version at the start of a tag, such as `2.0.5` for `v2.0.5-standalone@sha256:...`.
 fn tag_version(tag: &str) -> Option<&str> {
     let tag = tag.strip_prefix('v').unwrap_or(tag);
-    let numbers =
-        tag.split(|it: char| !it.is_ascii_digit() && it != '.').next()?.trim_end_matches('.');
+    let numbers = tag
+        .split(|character: char| !character.is_ascii_digit() && character != '.')
+        .next()?
+        .trim_end_matches('.');
     (version_numbers(numbers).len() >= VERSION_PARTS).then_some(numbers)
 }

@@ -8,17 +8,17 @@ use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::PlanPurpose;
 
+use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::forced_removal::{ForcedRemoval, forced_removal};
+use crate::planner::facts::membership::members::with_future_members;
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::nodes::{
-    PodNodeState, has_node_local_volumes, is_volume_on_down_node, node_state,
+    PodNodeState, has_node_local_volumes, is_lost_with_node, is_volume_on_down_node, node_state,
 };
 use crate::planner::facts::storage::claims;
-use crate::planner::facts::{self};
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::member::MemberModel;
-use crate::planner::model::pool::PoolModel;
 
 /// A member that the user has declared permanently lost.
 pub struct DeadMember<'a> {
@@ -107,13 +107,12 @@ impl<'a> DeadMember<'a> {
         input: &PlanInput<'_>,
         topology: &Topology,
     ) -> Result<ForcedRemoval, ReplacementError> {
-        if seed::needs_cluster_id(input, self.name, &self.address)
+        if seed::needs_cluster_id(input, self.pool.cluster, &self.address)
             && !seed::empty_members_wait(input, self.pool)
         {
             return Err(ReplacementError::OldTemplate);
         }
-        let expected =
-            facts::membership::members::with_future_members(input, [self.pool.desired], topology);
+        let expected = with_future_members(input, [self.pool.desired], topology);
         forced_removal(input, self.cluster.declared, &expected, &self.address)
             .map_err(ReplacementError::Engine)
     }
@@ -136,9 +135,9 @@ impl<'a> DeadMember<'a> {
         // If the engine adds members by address, an empty member takes over the existing entry. An empty seed node
         // bootstraps a second cluster.
         let gets_new_entry = self.cluster.engine.admit_member(&self.address).is_none()
-            && !seed::can_rejoin_via_peer(input, self.name, &self.address)
+            && !seed::can_rejoin_via_peer(input, self.pool.cluster, &self.address)
             || seed::empty_members_wait(input, self.pool);
-        gets_new_entry && claims::has_new_volumes(input.observed, self.pool, (self.ordinal, member))
+        gets_new_entry && claims::has_new_volumes(input.observed, self.pool, self.ordinal, member)
     }
 
     /// Returns the member's bound PVCs, with the data PVC last. Unbound PVCs and new, unused volumes belong to the
@@ -192,7 +191,7 @@ impl<'a> DeadMember<'a> {
         let Some(claim) = data.filter(|claim| claim.as_claim().volume_name().is_some()) else {
             return entry.is_some();
         };
-        let mut volumes = storage.iter().filter_map(|it| it.volume);
+        let mut volumes = storage.iter().filter_map(|volume| volume.volume);
         claim
             .annotation(ANNOTATION_MEMBER)
             .is_some_and(|id| entry.is_none_or(|entry| entry.id.to_string() == id))
@@ -273,10 +272,6 @@ pub fn member_being_replaced(input: &PlanInput<'_>, cluster: &str) -> Option<Obj
     replaced.next().map(|lost| lost.pod)
 }
 
-pub fn live_replicas(input: &PlanInput<'_>, set: &ObjectKey) -> Option<i64> {
-    input.observed.objects.get(set)?.as_set().replicas()
-}
-
 /// True if a member has new, empty volumes, and the only change to its pool is a scale-out. The replacement of that member may
 /// need the new members, so the scale-out runs first and does not wait for it.
 pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: u32) -> bool {
@@ -288,5 +283,19 @@ pub fn is_skipped_by_scale_out(input: &PlanInput<'_>, set: &ObjectKey, ordinal: 
     };
     let lost = || DeadMember::from_pod(input, names::pod(set, ordinal));
     input.model.pool(set).filter(only_grows).is_some()
-        && lost().is_some_and(|it| it.has_new_volumes(input))
+        && lost().is_some_and(|member| member.has_new_volumes(input))
+}
+
+/// The addresses of a pool's members whose nodes are down, or that wait for their replacement on empty volumes.
+pub fn lost_members<'a>(
+    input: &'a PlanInput<'_>,
+    pool: &'a PoolModel<'a>,
+) -> impl Iterator<Item = &'a String> {
+    let is_lost = |address: &&String| {
+        names::ordinal_of(address).is_some_and(|ordinal| {
+            is_lost_with_node(input, pool, ordinal)
+                || is_skipped_by_scale_out(input, &pool.stateful_set, ordinal)
+        })
+    };
+    pool.addresses.iter().filter(is_lost)
 }

@@ -11,16 +11,17 @@ use tsinfra_model::k8s::object::{
     ANNOTATION_DATABASE, ANNOTATION_MEMBER, FIELD_MANAGER, LABEL_DOMAIN, ObjectKey,
 };
 use tsinfra_model::names;
-use tsinfra_model::observed::{LiveObject, Member};
+use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::stack::Cluster;
 
 use crate::desired::{DesiredCluster, DesiredPool, members};
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::orphans;
 use crate::planner::facts::storage::expansion;
 use crate::planner::input::PlanInput;
-use crate::planner::model::pool::PoolModel;
 
 pub const DOMAIN_CONTROL: &str = "control";
 
@@ -63,16 +64,6 @@ pub fn with_future_members<'a>(
         }
     }
     topology
-}
-
-/// Returns the desired members of a pool, in ordinal order.
-pub fn for_pool<'a>(
-    input: &PlanInput<'a>,
-    cluster: &str,
-    pool: &DesiredPool,
-) -> impl Iterator<Item = Member<'a>> {
-    (0..pool.replicas())
-        .map(move |ordinal| input.observed.member(cluster, &pool.stateful_set, ordinal))
 }
 
 pub fn is_ready(input: &PlanInput<'_>, pod: &ObjectKey) -> bool {
@@ -128,16 +119,13 @@ pub fn was_applied(pool: &PoolModel<'_>) -> bool {
 
 /// Returns the live and desired replica counts of a StatefulSet that was scaled down outside tsinfra, if every missing
 /// member still has PVCs that carry its ID.
-pub fn external_scale_down(
-    input: &PlanInput<'_>,
-    cluster: &str,
-    pool: &DesiredPool,
-) -> Option<(u32, u32)> {
-    let pool = input.model.pool(&pool.stateful_set)?;
-    let current =
-        u32::try_from(pool.live_replicas()).ok().filter(|it| (1..pool.replicas()).contains(it))?;
-    let has_member_id =
-        |live: &LiveObject| !live.is_terminating() && has_known_member_id(input, cluster, live);
+pub fn external_scale_down(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<(u32, u32)> {
+    let current = u32::try_from(pool.live_replicas())
+        .ok()
+        .filter(|count| (1..pool.replicas()).contains(count))?;
+    let has_member_id = |live: &LiveObject| {
+        !live.is_terminating() && has_known_member_id(input, &pool.cluster.name, live)
+    };
     let mut volumes = pool.members.iter().skip(current as usize).flat_map(|member| &member.storage);
     let all_have_ids = volumes.all(|volume| volume.claim.is_some_and(has_member_id));
     (all_have_ids && was_scaled_externally(pool)).then_some((current, pool.replicas()))
@@ -168,7 +156,8 @@ pub fn max_regions(declared: &Cluster, pool: &str) -> Option<u64> {
 pub fn retain_desired_voters(cluster: &DesiredCluster, voters: u32, topology: &mut Topology) {
     let Some(pool) = cluster.seed_pool().filter(|_| voters > 0) else { return };
     let votes = |address: &String| {
-        pool.addresses.contains(address) && names::ordinal_of(address).is_some_and(|it| it < voters)
+        pool.addresses.contains(address)
+            && names::ordinal_of(address).is_some_and(|ordinal| ordinal < voters)
     };
     topology.voters.retain(|address, _| votes(address));
     if !topology.voters.values().any(|voter| voter.is_leader)
@@ -222,28 +211,22 @@ pub fn shrinks(input: &PlanInput<'_>, pool: &DesiredPool) -> bool {
     let current = live.and_then(|live| live.as_set().replicas()).unwrap_or(0);
     let engine =
         input.desired.pool_of(&pool.stateful_set).map(|(_, cluster, _)| cluster.database.engine);
-    let is_removable =
-        pool.role != Role::Control || engine.is_some_and(|it| driver(it).info().can_remove_voters);
+    let is_removable = pool.role != Role::Control
+        || engine.is_some_and(|engine| driver(engine).info().can_remove_voters);
     is_removable && current > i64::from(pool.replicas())
 }
 
 /// Returns the addresses of a pool's surplus members that the database is already decommissioning.
-pub fn decommissioning<'a>(
-    input: &PlanInput<'a>,
-    cluster: &str,
-    pool: &DesiredPool,
-) -> BTreeSet<&'a String> {
-    let Some(topology) = input.observed.topology(cluster) else {
-        return BTreeSet::new();
-    };
+pub fn decommissioning<'a>(input: &PlanInput<'_>, pool: &PoolModel<'a>) -> BTreeSet<&'a String> {
+    let Some(topology) = pool.topology else { return BTreeSet::new() };
     let is_surplus = |address: &String| {
-        let ordinal = names::ordinal_of(address).filter(|it| *it >= pool.replicas());
-        ordinal.is_some_and(|it| {
-            members::address(input.stack, &pool.stateful_set.name, it) == *address
+        let ordinal = names::ordinal_of(address).filter(|ordinal| *ordinal >= pool.replicas());
+        ordinal.is_some_and(|ordinal| {
+            members::address(input.stack, &pool.stateful_set.name, ordinal) == *address
         })
     };
     let decommissioning =
-        topology.members.iter().filter(|(_, it)| it.state == MemberState::Leaving);
+        topology.members.iter().filter(|(_, member)| member.state == MemberState::Leaving);
     decommissioning.map(|(address, _)| address).filter(|address| is_surplus(address)).collect()
 }
 
@@ -253,11 +236,10 @@ pub fn decommissioning<'a>(
 /// progress comes first, because the database drains one member at a time.
 pub fn pools_in_change_order<'a>(
     input: &PlanInput<'_>,
-    name: &str,
-    cluster: &'a DesiredCluster,
-) -> Vec<&'a DesiredPool> {
-    let mut pools: Vec<&DesiredPool> = cluster.pools.iter().collect();
-    pools.sort_by_key(|pool| (shrinks(input, pool), decommissioning(input, name, pool).is_empty()));
+    cluster: &'a ClusterModel<'a>,
+) -> Vec<&'a PoolModel<'a>> {
+    let mut pools: Vec<&PoolModel<'_>> = cluster.pools.iter().collect();
+    pools.sort_by_key(|pool| (shrinks(input, pool), decommissioning(input, pool).is_empty()));
     pools
 }
 
@@ -274,11 +256,7 @@ pub fn pool_bytes(input: &PlanInput<'_>, pool: &DesiredPool) -> u64 {
 
 /// Returns whether the database lists members of a pool that were stopped by deleting or scaling down its StatefulSet.
 /// The plan starts them again.
-pub fn has_stopped_members(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> bool {
-    let Some(pool) = input.model.pool(&pool.stateful_set).filter(|it| it.cluster.name == cluster)
-    else {
-        return false;
-    };
+pub fn has_stopped_members(pool: &PoolModel<'_>) -> bool {
     let mut stopped = pool.members.iter().skip(usize::try_from(pool.live_replicas()).unwrap_or(0));
     stopped.any(|member| member.entry.is_some() && !member.pod.is_some_and(LiveObject::is_ready))
 }

@@ -5,19 +5,19 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 
+use crate::model::cluster::ClusterModel;
+use crate::planner::facts::membership::members::is_control;
 use crate::planner::facts::membership::seed;
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::missing_volumes::is_bound;
 use crate::planner::facts::storage::{claims, retained_data};
-use crate::planner::facts::{self};
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
 
 pub fn has_other_voters(input: &PlanInput<'_>, cluster: &str, except: Option<&ObjectKey>) -> bool {
     input.observed.sets_of(cluster).any(|(key, live)| {
         Some(key) != except
             && ownership::is_managed(input.stack, input.observed, key, live)
-            && facts::membership::members::is_control(live)
+            && is_control(live)
     })
 }
 
@@ -36,8 +36,8 @@ pub fn missing_seed_claim<'a>(
         |live: &LiveObject| is_bound(input, live) && (!live.is_terminating() || scheduled);
     let exists = data.claim.is_some_and(is_kept);
     let has_other_voters = || has_other_voters(input, cluster.name, Some(&pool.stateful_set));
-    let joins_existing_cluster = seed::uses_temporary_seed(input, cluster.name, pool)
-        || seed::empty_members_wait(input, pool);
+    let joins_existing_cluster =
+        seed::uses_temporary_seed(input, pool) || seed::empty_members_wait(input, pool);
     if exists
         || joins_existing_cluster
         || has_other_voters()

@@ -8,17 +8,17 @@ use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 
 use crate::desired::{DesiredCluster, DesiredPool};
+use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::membership::orphans;
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
 
 /// Returns the pods that the database does not report as running, in a pool and in the pools that share its quorum. `None` if the
 /// database did not respond.
 pub fn not_running(cluster: &ClusterModel<'_>, pool: &DesiredPool) -> Option<BTreeSet<String>> {
     let topology = cluster.topology?;
     let is_down = |address: &&String| {
-        topology.members.get(*address).is_some_and(|it| it.state != MemberState::Running)
+        topology.members.get(*address).is_some_and(|member| member.state != MemberState::Running)
     };
     let addresses = cluster.quorum_peers(pool).flat_map(|peer| &peer.addresses);
     Some(addresses.filter(is_down).map(|address| host(address).to_owned()).collect())
@@ -31,14 +31,12 @@ pub fn members_to_restore(
     cluster: &str,
     pool: &DesiredPool,
 ) -> BTreeSet<String> {
-    let Some(topology) = input.observed.topology(cluster) else {
-        return BTreeSet::new();
-    };
+    let Some(topology) = input.observed.topology(cluster) else { return BTreeSet::new() };
     let live = input.observed.objects.get(&pool.stateful_set);
     let replicas = live.and_then(|live| live.as_set().replicas()).unwrap_or(0);
     let scaled_down = pool.addresses.iter().skip(usize::try_from(replicas).unwrap_or(0));
     let is_down = |address: &&String| {
-        topology.members.get(*address).is_some_and(|it| it.state != MemberState::Running)
+        topology.members.get(*address).is_some_and(|member| member.state != MemberState::Running)
     };
     scaled_down.filter(is_down).map(|address| host(address).to_owned()).collect()
 }
@@ -82,8 +80,8 @@ pub fn ready_before_restart(input: &PlanInput<'_>, set: &ObjectKey) -> Vec<Objec
 /// Returns the names of a pool's pods that are missing or not Ready.
 pub fn not_ready(input: &PlanInput<'_>, pool: &DesiredPool, live: &LiveObject) -> BTreeSet<String> {
     let replicas = live.as_set().replicas().unwrap_or(0);
-    let pods =
-        (0..u32::try_from(replicas).unwrap_or(0)).map(|it| names::pod(&pool.stateful_set, it));
+    let pods = (0..u32::try_from(replicas).unwrap_or(0))
+        .map(|ordinal| names::pod(&pool.stateful_set, ordinal));
     let is_ready =
         |pod: &ObjectKey| input.observed.objects.get(pod).is_some_and(LiveObject::is_serving);
     pods.filter(|pod| !is_ready(pod)).map(|pod| pod.name).collect()
@@ -97,13 +95,14 @@ pub fn all_in_pool(pool: &DesiredPool, down: &BTreeSet<String>) -> bool {
 /// True if stopping the member at `address` takes the database down: no other member serves clients, or the other voters have no
 /// majority.
 pub fn is_indispensable(
-    input: &PlanInput<'_>,
-    (cluster, pool): (&str, &DesiredPool),
+    cluster: &ClusterModel<'_>,
+    pool: &DesiredPool,
     topology: &Topology,
     address: &str,
 ) -> bool {
-    let pools = input.desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
-    let serving: u32 = pools.filter(|it| it.role.serves_clients()).map(DesiredPool::replicas).sum();
+    let pools = cluster.desired.pools.iter();
+    let serving: u32 =
+        pools.filter(|pool| pool.role.serves_clients()).map(DesiredPool::replicas).sum();
     pool.role.serves_clients() && serving == 1
         || topology.voters.contains_key(address) && topology.voters.len() <= 2
 }

@@ -12,13 +12,13 @@ use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{Pool, Recycle, Storage, Tier};
 
 use crate::desired::DesiredPool;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::{dead_member, missing_seed};
 use crate::planner::facts::storage::free_volumes::tier_volumes::TierVolumes;
 use crate::planner::facts::storage::missing_volumes::{
     IncompleteMember, {self},
 };
 use crate::planner::input::PlanInput;
-use crate::planner::model::pool::PoolModel;
 
 /// Returns the volumes that the plan wipes and re-creates for members that need one.
 pub fn recycled<'a>(input: &PlanInput<'a>) -> Vec<(&'a ObjectKey, &'a Tier)> {
@@ -82,8 +82,9 @@ fn sizes<'a>(
     pools_on(input, tier).flat_map(|pool| {
         let tier_storage = pool.declared.storage().filter(|(_, storage)| storage.tier == tier.name);
         tier_storage.flat_map(move |(content, storage)| {
-            (0..pool.replicas())
-                .map(move |it| (pool.names.claim(&pool.stateful_set, content, it), storage.size))
+            (0..pool.replicas()).map(move |ordinal| {
+                (pool.names.claim(&pool.stateful_set, content, ordinal), storage.size)
+            })
         })
     })
 }

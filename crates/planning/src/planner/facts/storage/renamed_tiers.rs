@@ -8,9 +8,9 @@ use tsinfra_model::k8s::object::{Kind, LABEL_TIER, ObjectKey};
 
 use crate::desired::labels::tier_of;
 use crate::desired::preparation;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
-use crate::planner::model::pool::PoolModel;
 
 /// The fields that must match for two StorageClasses to provide the same storage.
 const CLASS_FIELDS: [&str; 4] = ["provisioner", "parameters", "reclaimPolicy", "volumeBindingMode"];
@@ -19,8 +19,10 @@ const CLASS_FIELDS: [&str; 4] = ["provisioner", "parameters", "reclaimPolicy", "
 /// must also share at least one directory.
 fn is_same_storage(
     input: &PlanInput<'_>,
-    (old_tier, old): (&str, &Value),
-    (new_tier, new): (&str, &Value),
+    old_tier: &str,
+    old: &Value,
+    new_tier: &str,
+    new: &Value,
 ) -> bool {
     let class = |template: &Value| {
         let name = template["spec"]["storageClassName"].as_str()?;
@@ -35,7 +37,7 @@ fn is_same_storage(
     let (Some(live), Some(wanted)) = (live, wanted) else { return false };
     let directories = |volumes: Vec<&Value>| {
         let all = volumes.into_iter().filter_map(preparation::directory);
-        all.map(|it| (it.node, it.path)).collect::<Vec<_>>()
+        all.map(|directory| (directory.node, directory.path)).collect::<Vec<_>>()
     };
     let existing = input.observed.of_kind(Kind::PersistentVolume);
     let existing = existing.filter(|(_, live)| live.label(LABEL_TIER) == Some(old_tier));
@@ -68,7 +70,7 @@ fn renames_in<'a>(
             if old_tier != new_tier
                 && !input.stack.storage.contains_key(old_tier)
                 && !has_objects(new_tier)
-                && is_same_storage(input, (old_tier, old), (new_tier, new))
+                && is_same_storage(input, old_tier, old, new_tier, new)
             {
                 let (_, sets) = found.entry(new_tier).or_insert_with(|| (old_tier, Vec::new()));
                 sets.push(set.clone());

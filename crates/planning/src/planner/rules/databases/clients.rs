@@ -5,10 +5,11 @@ use tsinfra_model::names;
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{ExposeKind, Pool};
 
+use crate::desired::services::network_policy;
 use crate::desired::{members, services};
+use crate::model::cluster::ClusterModel;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
 
 /// The default of the API server's `--service-node-port-range`.
 const NODE_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
@@ -43,9 +44,13 @@ pub fn note_node_port(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
     let mut found = Findings::default();
     let ExposeKind::NodePort(Some(port)) = cluster.declared.expose.kind else { return found };
     let service = services::client_key(input.stack, cluster.declared);
-    let mut held =
-        input.observed.objects.get(&service).into_iter().flat_map(|it| it.as_service().ports());
-    if !NODE_PORTS.contains(&port) && !held.any(|it| it.node_port() == Some(port.into())) {
+    let mut held = input
+        .observed
+        .objects
+        .get(&service)
+        .into_iter()
+        .flat_map(|service| service.as_service().ports());
+    if !NODE_PORTS.contains(&port) && !held.any(|held| held.node_port() == Some(port.into())) {
         let (first, last) = NODE_PORTS.into_inner();
         let note = format!(
             "Node port {port} of {} is outside the default range, {first} to {last}. The apply fails unless the API \
@@ -71,6 +76,22 @@ pub fn warn_outputs(input: &PlanInput<'_>) -> Findings {
                  Outputs do not follow a rename or --namespace. Replace the output with that host."
             ));
         }
+    }
+    found
+}
+
+pub fn warn_new_network_policy(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let key = network_policy::key(input.stack, cluster.declared);
+    if let Some(key) = key.filter(|key| !input.observed.objects.contains_key(key))
+        && cluster.pools.iter().any(|pool| pool.live.is_some())
+    {
+        let warning = format!(
+            "Warning: the new NetworkPolicy causes downtime for every client of {} that `network_policy.clients` does not \
+             list. Check the list before you apply.",
+            cluster.address
+        );
+        found.note_for([&key], warning);
     }
     found
 }

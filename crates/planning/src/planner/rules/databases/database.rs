@@ -1,22 +1,26 @@
-//! Defers database changes that cannot be made now, and warns about a database's configuration.
+//! Finds the changes that a database needs, defers those that cannot be made now, and warns about
+//! its configuration.
 
 use std::collections::BTreeSet;
 
 use db_engine::cluster::ClusterSpec;
 use db_engine::database_change::{DatabaseChange, DatabaseCondition};
 use db_engine::drivers::driver;
-use db_engine::engine::{MemberState, Topology, TopologyMember, host};
+use db_engine::engine::{MemberState, Topology, TopologyMember, Unsupported, host};
+use db_engine::statement::Statement;
+use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::stack::nearest::nearest;
 use tsinfra_model::wording::summarize_names;
 
-use crate::desired::{DesiredCluster, DesiredPool, members};
+use crate::desired::{DesiredPool, members, secret_settings};
+use crate::model::cluster::ClusterModel;
+use crate::planner::facts;
 use crate::planner::facts::databases::database;
-use crate::planner::facts::membership::members::{future_member, with_future_members};
-use crate::planner::facts::objects::differences::restarts_members;
+use crate::planner::facts::membership::members::{future_member, is_rolling, with_future_members};
+use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::ownership;
-use crate::planner::facts::{self};
-use crate::planner::findings::{Changes, Findings};
+use crate::planner::findings::{Changes, Checked, Findings};
 use crate::planner::input::PlanInput;
 
 /// Returns the database changes that are safe to make now. These changes are left to the next plan:
@@ -27,7 +31,7 @@ use crate::planner::input::PlanInput;
 pub fn defer_unsafe_changes(
     input: &PlanInput<'_>,
     planned: &Changes,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     topology: &Topology,
     mut changes: Vec<DatabaseChange>,
 ) -> (Vec<DatabaseChange>, Findings) {
@@ -38,7 +42,7 @@ pub fn defer_unsafe_changes(
         pools.any(|pool| is_restarting(input, planned, pool))
     };
     changes.retain(
-        |it| !matches!(&it.condition, DatabaseCondition::ReadOnly { address } if restarts(address)),
+        |change| !matches!(&change.condition, DatabaseCondition::ReadOnly { address } if restarts(address)),
     );
     let is_quorum_change = |change: &DatabaseChange| {
         matches!(
@@ -51,7 +55,7 @@ pub fn defer_unsafe_changes(
     let removes_voter =
         |change: &DatabaseChange| matches!(change.condition, DatabaseCondition::NotVoter { .. });
     let is_declared =
-        |address: &String| cluster.pools.iter().any(|it| it.addresses.contains(address));
+        |address: &String| cluster.pools.iter().any(|pool| pool.addresses.contains(address));
     let is_lost = |(address, member): &(&String, &TopologyMember)| {
         member.state == MemberState::Unknown && !is_declared(address)
     };
@@ -60,7 +64,7 @@ pub fn defer_unsafe_changes(
     let down = topology.voters.keys().find(is_down);
     let restarting = cluster.pools.iter().find(|pool| is_restarting(input, planned, pool));
     let restarting = restarting.filter(|_| changes.iter().any(removes_voter));
-    let cluster_address = input.stack.cluster_address(name);
+    let cluster_address = &cluster.address;
     if let (Some((address, _)), false) = (lost, changes.is_empty()) {
         found.note(format!(
             "The other changes to {cluster_address} are deferred to the next plan, because {} is down and must be removed first.",
@@ -85,37 +89,35 @@ pub fn defer_unsafe_changes(
 /// Whether this plan or an unfinished rollout restarts a pool's members.
 fn is_restarting(input: &PlanInput<'_>, planned: &Changes, pool: &DesiredPool) -> bool {
     let change = planned.get(&pool.stateful_set);
-    change.is_some_and(|it| {
-        it.fields.iter().any(|field| restarts_members(input, &pool.stateful_set, field))
-    }) || crate::planner::facts::membership::members::is_rolling(input, pool)
+    change.is_some_and(|change| any_restarts_members(input, &pool.stateful_set, &change.fields))
+        || is_rolling(input, pool)
 }
 
 /// Predicts a database's topology once all members have joined, starting from the current or a newly bootstrapped topology.
 pub fn expected_topology(
     input: &PlanInput<'_>,
     planned: &Changes,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     seeds: &[String],
 ) -> Option<Topology> {
-    let mut topology = match input.observed.topology(name) {
-        Some(topology) => with_future_members(input, &cluster.pools, topology),
+    let mut topology = match cluster.topology {
+        Some(topology) => with_future_members(input, &cluster.desired.pools, topology),
         // The state of an existing database is unknown while it is unreachable. A database with no remaining objects counts as
         // new.
-        _ if database::inventory_id(input, name).is_some()
-            && ownership::remaining_clusters(input).any(|left| left == name) =>
+        _ if database::inventory_id(input, cluster.name).is_some()
+            && ownership::remaining_clusters(input).any(|left| left == cluster.name) =>
         {
             return None;
         }
         _ => {
-            let engine = driver(cluster.database.engine);
+            let engine = cluster.engine;
             let new = seeds.first().map(|first| engine.initial_topology(first)).unwrap_or_default();
-            with_future_members(input, &cluster.pools, &new)
+            with_future_members(input, &cluster.desired.pools, &new)
         }
     };
-    let declared = input.stack.clusters.get(name)?;
-    for pool in cluster.pools.iter().filter(|pool| pool.role.stores_data()) {
+    for pool in cluster.storage_pools() {
         let (max_regions, restarts) = (
-            facts::membership::members::max_regions(declared, &pool.name),
+            facts::membership::members::max_regions(cluster.declared, &pool.name),
             is_restarting(input, planned, pool),
         );
         for address in &pool.addresses {
@@ -130,40 +132,39 @@ pub fn expected_topology(
 }
 
 /// Notes that a cluster does not respond, so changes to its declared databases and its quorum are left to the next plan.
-pub fn report_unreachable(input: &PlanInput<'_>, declared: &Cluster) -> Findings {
+pub fn report_unreachable(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
-    let spec = members::spec(input.stack, declared);
-    let is_stopped = input.observed.shutdown(&input.stack.name, &declared.name).is_some();
+    let spec = members::spec(input.stack, cluster.declared);
+    let is_stopped = input.observed.shutdown(&input.stack.name, cluster.name).is_some();
     if (spec.voters > 0 || !spec.databases.is_empty()) && !is_stopped {
         found.note(format!(
             "{} does not respond, so tsinfra cannot check its declared databases or its metadata quorum. The next plan \
              makes any changes that the databases or the quorum need.",
-            input.stack.cluster_address(&declared.name)
+            cluster.address
         ));
     }
     found
 }
 
 /// Reports the engine's configuration warnings. Also warns about global settings in a pool, which an existing cluster ignores.
-pub fn warn(
-    input: &PlanInput<'_>,
-
-    declared: &Cluster,
-    (spec, topology): (&ClusterSpec, &Topology),
-) -> Findings {
+pub fn warn(cluster: &ClusterModel<'_>, spec: &ClusterSpec, topology: &Topology) -> Findings {
     let mut found = Findings::default();
-    let (engine, cluster_address) =
-        (driver(declared.engine), input.stack.cluster_address(&declared.name));
+    let (engine, cluster_address) = (cluster.engine, &cluster.address);
     for warning in engine.warnings(spec, topology) {
         found.note(format!("Warning: {cluster_address}: {warning}"));
     }
-    for pool in declared.pools.values() {
-        let address = input.stack.pool_address(&declared.name, &pool.name);
-        for name in pool.settings.keys().filter(|it| engine.is_global_setting(&spec.version, it)) {
+    for pool in cluster.pools_by_name() {
+        let address = &pool.address;
+        for name in pool
+            .declared
+            .settings
+            .keys()
+            .filter(|name| engine.is_global_setting(&spec.version, name))
+        {
             found.note(format!(
                 "Warning: `{name}` is a global setting, so changing it in {address} has no effect. Move the setting to \
                  `settings` in {cluster_address}.{}.",
-                declared.engine.as_str()
+                cluster.declared.engine.as_str()
             ));
         }
     }
@@ -174,36 +175,93 @@ pub fn warn(
 const TOOL_DATABASES: [&str; 2] = ["log", "audit"];
 
 /// Lists undeclared databases when the plan creates a new one, because the user may have intended a rename.
-pub fn report_undeclared(
-    input: &PlanInput<'_>,
-
-    declared: &Cluster,
-    topology: &Topology,
-) -> Findings {
+pub fn report_undeclared(cluster: &ClusterModel<'_>, topology: &Topology) -> Findings {
     let mut found = Findings::default();
-    let mut wanted = declared.databases.keys();
+    let mut wanted = cluster.declared.databases.keys();
     let existing: BTreeSet<&String> =
         topology.databases.keys().chain(topology.database_options.keys()).collect();
     let new = wanted.find(|name| !existing.contains(name));
-    let is_undeclared =
-        |name: &&str| !declared.databases.contains_key(*name) && !TOOL_DATABASES.contains(name);
+    let is_undeclared = |name: &&str| {
+        !cluster.declared.databases.contains_key(*name) && !TOOL_DATABASES.contains(name)
+    };
     let mut undeclared: Vec<&str> =
         existing.into_iter().map(String::as_str).filter(is_undeclared).collect();
     // Always show the most likely rename first.
     let closest = new.and_then(|new| nearest(new, undeclared.iter().copied()));
     undeclared.sort_by_key(|name| Some(*name) != closest);
     if let Some(new) = new.filter(|_| !undeclared.is_empty()) {
-        let (it, noun) = if undeclared.len() == 1 {
+        let (renamed, noun) = if undeclared.len() == 1 {
             ("that database", "database")
         } else {
             ("one of those databases", "databases")
         };
         found.note(format!(
             "{} also has the {noun} {}, which the stack does not declare and this plan does not change. If you renamed \
-             {it}, the data stays under the old name, and `{new}` starts empty.",
-            input.stack.cluster_address(&declared.name),
+             {renamed}, the data stays under the old name, and `{new}` starts empty.",
+            cluster.address,
             summarize_names(&undeclared),
         ));
     }
     found
+}
+
+/// Returns the changes that make a database match its stack, or refuses the unsupported ones.
+pub fn pending_changes(
+    cluster: &ClusterModel<'_>,
+    spec: &ClusterSpec,
+    seeds: &[String],
+    topology: &Topology,
+) -> Checked<Vec<DatabaseChange>> {
+    let mut findings = Findings::default();
+    let due = cluster.engine.pending_changes(spec, seeds, topology);
+    let from_secrets = || secret_setting_changes(cluster.declared, topology);
+    let changes = due.and_then(|changes| Ok([changes, from_secrets()?].concat()));
+    let refuse = |refused: Vec<Unsupported>| {
+        for unsupported in refused {
+            findings.refuse(&cluster.address, Rule::Database, unsupported.into());
+        }
+    };
+    Checked { value: changes.map_err(refuse).ok(), findings }
+}
+
+/// Returns a change for each setting that differs from its Secret.
+///
+/// # Errors
+///
+/// Fails if the running release does not have one of the settings.
+fn secret_setting_changes(
+    cluster: &Cluster,
+    topology: &Topology,
+) -> Result<Vec<DatabaseChange>, Vec<Unsupported>> {
+    let mut changes = Vec::new();
+    for (name, secret) in secret_settings::for_statements(cluster) {
+        let current =
+            topology.settings.iter().find(|(setting, _)| setting.eq_ignore_ascii_case(&name));
+        if current.is_none() && !topology.version.is_empty() && !topology.settings.is_empty() {
+            let reason =
+                format!("{} {} has no setting `{name}`", cluster.engine.title(), topology.version);
+            return Err(vec![Unsupported::new(
+                reason,
+                "correct the setting's name, or remove the setting",
+            )]);
+        }
+        let (name, value) = (current.map_or(&name, |(name, _)| name), secret.to_string());
+        let start = driver(cluster.engine).setting_statement(&cluster.version, name);
+        let Some(start) = start.filter(|_| current.is_none_or(|(_, current)| *current != value))
+        else {
+            continue;
+        };
+        changes.push(DatabaseChange {
+            name: format!("setting/{name}"),
+            title: format!(
+                "set `{name}` to the value of key `{}` in Secret `{}`",
+                secret.key, secret.secret
+            ),
+            reason: "its value differs from the Secret, or the Secret cannot be read".to_owned(),
+            member: None,
+            statement: Some(Statement::change(start).secret(&secret)),
+            condition: DatabaseCondition::SettingApplied { setting: name.clone(), value },
+        });
+    }
+    Ok(changes)
 }

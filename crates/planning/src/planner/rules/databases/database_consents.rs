@@ -10,17 +10,16 @@ use tsinfra_model::stack::Cluster;
 
 use crate::planner::facts::membership::forced_removal;
 use crate::planner::facts::objects::ownership;
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 
 /// Refuses to shorten a database's retention or reduce its replicas without `--consent`. Include in `changes` those deferred to
 /// the next plan, because `apply` runs that plan with the same consents.
 pub fn check(
     input: &PlanInput<'_>,
-
     cluster: &Cluster,
-    (topology, changes): (&Topology, &[DatabaseChange]),
+    topology: &Topology,
+    changes: &[DatabaseChange],
 ) -> Findings {
     let mut found = Findings::default();
     for change in changes {
@@ -30,7 +29,7 @@ pub fn check(
             let loss = format!(
                 "this plan shortens the TTL from {current} to {ttl}, so older data that the TTL covers is permanently deleted"
             );
-            require_consent(input, &mut found, (cluster, &address), (TTL, &loss));
+            require_consent(input, &mut found, cluster, &address, TTL, &loss);
         }
         let DatabaseCondition::DatabaseReady { database, replicas, retention_days: keep_days } =
             &change.condition
@@ -43,8 +42,10 @@ pub fn check(
             check_fewer_replicas(
                 input,
                 &mut found,
-                (&address, database),
-                (current.replicas, *replicas),
+                &address,
+                database,
+                current.replicas,
+                *replicas,
             );
         }
         if let Some(days) =
@@ -56,7 +57,7 @@ pub fn check(
                 "this plan permanently deletes data older than {days} days{}",
                 was.unwrap_or_default()
             );
-            require_consent(input, &mut found, (cluster, &address), ("keep", &loss));
+            require_consent(input, &mut found, cluster, &address, "keep", &loss);
         }
     }
     found
@@ -96,31 +97,32 @@ fn shorter_ttl<'a>(
 fn require_consent(
     input: &PlanInput<'_>,
     found: &mut Findings,
-    (cluster, address): (&Cluster, &str),
-    (key, loss): (&str, &str),
+    cluster: &Cluster,
+    address: &str,
+    key: &str,
+    loss: &str,
 ) {
     // While a failed member has the only replica of a vgroup, the database's address confirms that loss and nothing else.
     let specific = format!("{address}.{key}");
     let is_taken = forced_removal::is_data_loss_consent(input, address);
-    let consent = if is_taken || input.consents.contains(&specific) { &specific } else { address };
-    if input.consents.contains(consent) {
-        found.used_consents.insert(consent.to_owned());
-        return;
-    }
+    let consent = if is_taken || input.has_consent(&specific) { &specific } else { address };
+
     let is_protected = ownership::is_protected(input, &cluster.name);
     let rule = if is_protected { Rule::Protected } else { Rule::Consent };
     let refusal = RefusalDraft::new(
         format!("data loss: {loss}"),
         format!("revert `{key}`, or confirm with --consent {consent}"),
     );
-    found.refuse(address, rule, refusal.with_consents([consent]));
+    found.require_consent(input, consent, address, rule, refusal);
 }
 
 fn check_fewer_replicas(
     input: &PlanInput<'_>,
     found: &mut Findings,
-    (address, database): (&str, &str),
-    (from, to): (u32, u32),
+    address: &str,
+    database: &str,
+    from: u32,
+    to: u32,
 ) {
     let consent = format!("{address}.replicas");
     let risk = match to {
@@ -129,11 +131,15 @@ fn check_fewer_replicas(
     };
     let reason =
         format!("this plan reduces database `{database}` from {from} replicas to {to}. {risk}");
-    if input.consents.contains(&consent) {
-        found.note(format!("Warning: {reason}."));
-        found.used_consents.insert(consent);
-        return;
-    }
+
     let help = format!("revert the number of replicas, or confirm with --consent {consent}");
-    found.refuse(address, Rule::Consent, RefusalDraft::new(reason, help).with_consents([consent]));
+    if found.require_consent(
+        input,
+        &consent,
+        address,
+        Rule::Consent,
+        RefusalDraft::new(&reason, help),
+    ) {
+        found.note(format!("Warning: {reason}."));
+    }
 }

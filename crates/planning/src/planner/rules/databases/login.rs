@@ -12,11 +12,11 @@ use tsinfra_model::stack::{Cluster, ExposeKind, Stack};
 
 use crate::desired::certificates;
 use crate::desired::members::password;
-use crate::planner::facts::objects::differences::restarts_members;
+use crate::model::cluster::ClusterModel;
+use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::ownership;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
 
 /// Refuses invalid credentials. A cluster bootstrapped with them would reject both tsinfra and its own members.
 pub fn check(input: &PlanInput<'_>) -> Findings {
@@ -67,7 +67,7 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
 
 /// A warning for each cluster that is reachable from outside Kubernetes and has no `credentials`.
 pub fn exposed_default_passwords(stack: &Stack) -> impl Iterator<Item = String> {
-    stack.clusters.values().filter(|it| has_default_password(it)).filter_map(|cluster| {
+    stack.clusters.values().filter(|cluster| has_default_password(cluster)).filter_map(|cluster| {
         let service = match cluster.expose.kind {
             ExposeKind::ClusterIp => return None,
             ExposeKind::NodePort(_) => "NodePort",
@@ -113,7 +113,7 @@ pub fn check_missing_secret(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -
         return found;
     };
     let has_default =
-        input.observed.topology(cluster.name).is_some_and(|it| it.login == Login::VendorDefault);
+        cluster.topology.is_some_and(|topology| topology.login == Login::VendorDefault);
     let has_members = ownership::owned_by_cluster(input, cluster.name)
         .any(|(key, _)| matches!(key.kind, Kind::StatefulSet | Kind::PersistentVolumeClaim));
     if has_members && !has_default {
@@ -132,23 +132,17 @@ pub fn check_missing_secret(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -
 /// Warns if members go on accepting the old password from their login cache after this plan changes the password.
 pub fn warn_cached_login(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let mut found = Findings::default();
-    for (name, cluster) in &input.desired.clusters {
-        let changing =
-            input.observed.topology(name).filter(|topology| topology.login != Login::Declared);
-        let Some(cache) = changing
-            .and_then(|topology| driver(cluster.database.engine).login_cache(&topology.version))
-        else {
-            continue;
-        };
+    for cluster in &input.model.clusters {
+        let changing = cluster.topology.filter(|topology| topology.login != Login::Declared);
+        let cache = changing.and_then(|topology| cluster.engine.login_cache(&topology.version));
+        let Some(cache) = cache else { continue };
         let seconds = |pod: &Value| {
             variable(pod, cache.name)
-                .and_then(|it| it.parse().ok())
+                .and_then(|value| value.parse().ok())
                 .unwrap_or(cache.default_seconds)
         };
         let restarts = |set: &ObjectKey| {
-            changes
-                .get(set)
-                .is_some_and(|it| it.fields.iter().any(|field| restarts_members(input, set, field)))
+            changes.get(set).is_some_and(|change| any_restarts_members(input, set, &change.fields))
         };
         let serving = cluster
             .pools
@@ -157,7 +151,7 @@ pub fn warn_cached_login(input: &PlanInput<'_>, changes: &Changes) -> Findings {
         let pods = serving.flat_map(|pool| input.observed.pods_of(&pool.stateful_set));
         let longest: Option<u64> = pods.map(|(_, pod)| seconds(&pod.value)).max();
         if let Some(longest) = longest.filter(|longest| *longest > cache.short_seconds) {
-            let address = input.stack.cluster_address(name);
+            let address = &cluster.address;
             found.note(format!(
                 "Warning: the REST service of {address} accepts the old password for up to {longest} seconds after the \
                  change (`{}`). To reject the old password sooner, run `tsinfra restart STACK {address}` after this \

@@ -8,11 +8,10 @@ use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::observed::replication::variable;
 use tsinfra_model::plan::rule::Rule;
 
+use crate::model::cluster::ClusterModel;
 use crate::planner::facts::databases::versions;
-use crate::planner::findings::{Changes, Findings};
+use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules;
 
 /// Refuses database releases that cannot work. Warns about releases newer than tsinfra supports, and risky env var changes.
@@ -42,8 +41,9 @@ fn refuse_unusable(input: &PlanInput<'_>, found: &mut Findings, model: &ClusterM
         Unsupported::new(reason, format!("use {oldest} or a later release"))
     });
     let Some(unsupported) = too_old.or_else(|| engine.check_release(release).err()) else { return };
-    let responds =
-        model.topology.is_some_and(|it| version_numbers(&it.version) >= version_numbers(release));
+    let responds = model
+        .topology
+        .is_some_and(|topology| version_numbers(&topology.version) >= version_numbers(release));
     if !responds {
         // A rolling restart needs the cluster state, so it cannot upgrade such pods.
         let mut sets: Vec<&str> = model.sets().map(|set| set.name.as_str()).collect();
@@ -90,7 +90,7 @@ fn variable_warnings(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Vec<S
     let mut warnings = Vec::new();
     for pool in &cluster.pools {
         let container = StatefulSetView(pool.manifest).template().main_container();
-        for (name, value) in container.into_iter().flat_map(|it| it.literal_env()) {
+        for (name, value) in container.into_iter().flat_map(|container| container.literal_env()) {
             let Some(warning) = cluster.engine.variable_change_warning(name, value) else {
                 continue;
             };

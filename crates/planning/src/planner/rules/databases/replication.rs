@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::{Durability, Role};
-use db_engine::engine::{LagSource, host};
+use db_engine::database_change::DatabaseChange;
+use db_engine::engine::{LagSource, MemberState, Topology, host};
 use db_engine::replication::UNMETERED_WAIT;
 use tsinfra_model::observed::replication::{durability, lag_source};
 use tsinfra_model::plan::rule::Rule;
@@ -11,13 +12,13 @@ use tsinfra_model::plan::step::{Step, StepId};
 use tsinfra_model::wording::summarize_names;
 
 use crate::desired::members;
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::{describe_unrepaired, lag, unrepaired};
-use crate::planner::findings::Findings;
+use crate::planner::facts::membership::members::pool_bytes;
+use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
-use crate::planner::refusal::RefusalDraft;
 
 /// Warns about or refuses steps that could lose rows, in every cluster that replicates asynchronously.
 pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
@@ -48,11 +49,11 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
 pub fn steps_of<'a>(
     input: &PlanInput<'_>,
     plan: &'a PlanDraft,
-    name: &str,
+    cluster: &ClusterModel<'_>,
 ) -> Vec<(&'a StepId, &'a Step)> {
-    let live = input.observed.sets_of(name).map(|(set, _)| set.name.as_str());
-    let pools = input.desired.clusters.get(name).into_iter().flat_map(|it| &it.pools);
-    plan.steps.about(live.chain(pools.map(|pool| pool.stateful_set.name.as_str())).chain([name]))
+    let live = input.observed.sets_of(cluster.name).map(|(set, _)| set);
+    let sets = live.chain(cluster.sets()).map(|set| set.name.as_str());
+    plan.steps.about(sets.chain([cluster.name]))
 }
 
 /// Returns a data loss warning if an existing cluster uses asynchronous durability and the stack does not set that explicitly.
@@ -64,7 +65,7 @@ fn implicit_async_warning(cluster: &ClusterModel<'_>) -> Option<String> {
             || declared.settings.contains_key(setting)
             || pool.declared.settings.contains_key(setting)
     };
-    let pools = cluster.pools.iter().filter(|it| it.role != Role::Control && !is_chosen(it));
+    let pools = cluster.pools.iter().filter(|pool| pool.role != Role::Control && !is_chosen(pool));
     let is_async = pools.map(|pool| &pool.manifest["spec"]["template"]).any(|template| {
         durability(declared.engine, template) == Some(Durability::Async)
             && lag_source(&cluster.database, template) != LagSource::Synchronous
@@ -88,7 +89,7 @@ fn unmetered_note(
     let pods = lag(input.observed, &cluster.database)?.unmetered;
 
     let is_affected = !pods.is_empty()
-        && steps_of(input, plan, cluster.name).iter().any(|(_, step)| step.waits_for_replicas());
+        && steps_of(input, plan, cluster).iter().any(|(_, step)| step.waits_for_replicas());
     is_affected.then(|| {
         format!(
             "tsinfra cannot read the replication lag of {}. Steps that depend on those members wait {} s for replication \
@@ -108,10 +109,12 @@ fn check_unclean_stops(
 ) -> Option<String> {
     let damaged = unrepaired(input.observed, &cluster.database);
     let topology = cluster.topology.filter(|_| !damaged.is_empty())?;
-    let steps = steps_of(input, draft, cluster.name);
+    let steps = steps_of(input, draft, cluster);
     let catch_ups = steps.iter().filter_map(|(_, step)| step.catch_up_before());
-    let sources: BTreeSet<&str> =
-        catch_ups.flat_map(|it| it.copy_sources(topology)).map(|it| host(it)).collect();
+    let sources: BTreeSet<&str> = catch_ups
+        .flat_map(|catch_up| catch_up.copy_sources(topology))
+        .map(|address| host(address))
+        .collect();
     let all: Vec<&str> = damaged.iter().map(String::as_str).collect();
     let used: Vec<&str> = all.iter().copied().filter(|pod| sources.contains(pod)).collect();
     let describe = |pods: &[&str]| describe_unrepaired(input.observed, &cluster.database, pods);
@@ -127,10 +130,7 @@ fn check_unclean_stops(
         "{}, and this plan deletes replicas that may hold the only copy of those rows",
         describe(&used)
     );
-    if input.consents.contains(&consent) {
-        found.used_consents.insert(consent);
-        return Some(format!("Warning: possible data loss. {problem}."));
-    }
+
     let repair = if topology.all_running() {
         "run `tsinfra repair STACK` first"
     } else {
@@ -138,6 +138,78 @@ fn check_unclean_stops(
     };
     let help = format!("{repair}, or accept the data loss with --consent {consent}");
     let refusal = RefusalDraft::new(format!("possible data loss: {problem}"), help);
-    found.refuse(address, Rule::UncleanStop, refusal.with_consents([consent]));
-    None
+    let is_accepted = found.require_consent(input, &consent, address, Rule::UncleanStop, refusal);
+    is_accepted.then(|| format!("Warning: possible data loss. {problem}."))
+}
+
+/// The statements that copy every row of some members' region groups to every replica.
+pub struct ReplicaRepair<'a> {
+    /// The storage pool with the largest volumes.
+    pub pool: &'a PoolModel<'a>,
+    /// The damaged members that hold data.
+    pub addresses: Vec<&'a str>,
+    pub changes: Vec<DatabaseChange>,
+}
+
+/// Checks that the members with the `damaged` pods can be repaired now.
+pub fn check_repair<'a>(
+    input: &PlanInput<'_>,
+    cluster: &'a ClusterModel<'a>,
+    damaged: &BTreeSet<String>,
+) -> Checked<ReplicaRepair<'a>> {
+    Findings::default().conclude(
+        &cluster.address,
+        Rule::UncleanStop,
+        repair(input, cluster, damaged),
+    )
+}
+
+fn repair<'a>(
+    input: &PlanInput<'_>,
+    cluster: &'a ClusterModel<'a>,
+    damaged: &BTreeSet<String>,
+) -> Result<ReplicaRepair<'a>, RefusalDraft> {
+    let engine = cluster.engine.info().replication.ok_or_else(|| {
+        RefusalDraft::new(
+            "this database engine replicates synchronously, so there is nothing to repair",
+            "specify an IoTDB DataNode",
+        )
+    })?;
+    let topology = reachable_topology(cluster)?;
+    let holds_data = |address: &&str| {
+        topology.data_groups.values().any(|group| group.holders.contains(*address))
+    };
+    let addresses = damaged.iter().filter_map(|pod| Some(topology.on_host(pod)?.0.as_str()));
+    let addresses: Vec<&str> = addresses.filter(holds_data).collect();
+    let pool = cluster.storage_pools().max_by_key(|pool| pool_bytes(input, pool));
+    let Some(pool) = pool.filter(|_| !addresses.is_empty()) else {
+        let reason = "the specified members hold no replicated data regions";
+        return Err(RefusalDraft::new(
+            reason,
+            "specify a DataNode that holds data. Run `tsinfra status STACK` to list the DataNodes",
+        ));
+    };
+    Ok(ReplicaRepair { pool, changes: engine.repair(topology, &addresses), addresses })
+}
+
+/// Returns a database's topology, or a refusal if a repair cannot send statements to every member.
+fn reachable_topology<'a>(cluster: &ClusterModel<'a>) -> Result<&'a Topology, RefusalDraft> {
+    if cluster.database.url.is_some() {
+        let reason = "a repair sends statements to individual members, which is not possible with `connect.url`";
+        return Err(RefusalDraft::new(reason, "remove `connect` from the stack for this command"));
+    }
+    let help = "recover all members first. Run `tsinfra status STACK` to see what is wrong";
+    let topology =
+        cluster.topology.ok_or_else(|| RefusalDraft::new("the database does not respond", help))?;
+    match topology.members.iter().find(|(_, member)| member.state != MemberState::Running) {
+        Some((address, member)) => Err(RefusalDraft::new(
+            format!(
+                "a repair requires all members to be running, but {} is {}",
+                host(address),
+                member.status
+            ),
+            help,
+        )),
+        None => Ok(topology),
+    }
 }

@@ -7,46 +7,45 @@ use tsinfra_model::k8s::object::ANNOTATION_MEMBER;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Cluster;
 
-use crate::desired::{DesiredCluster, DesiredPool};
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::versions;
 use crate::planner::facts::membership::retired_pools;
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::refusal::RefusalDraft;
 
 /// Checks an upgrade that restarts all members at once. The downtime requires consent, and no members may be added or removed.
-pub fn check(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> Findings {
+pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
     let is_newer = |(from, to): &(&str, &str)| version_numbers(to) >= version_numbers(from);
-    let Some((from, to)) = versions::incompatible_versions(input, name).filter(is_newer) else {
+    let Some((from, to)) = versions::incompatible_versions(input, cluster.name).filter(is_newer)
+    else {
         return found;
     };
-    let address = input.stack.cluster_address(name);
+    let address = &cluster.address;
     let title = cluster.pools.first().map_or("member", |pool| pool.title);
     // A member whose StatefulSet was deleted or scaled down does not join: it restarts with the others.
-    let changes_members = |pool: &DesiredPool| {
+    let changes_members = |pool: &PoolModel<'_>| {
         let live = input
             .observed
             .objects
             .get(&pool.stateful_set)
             .and_then(|live| live.as_set().replicas());
-        let current = live.and_then(|it| u32::try_from(it).ok()).unwrap_or(0);
+        let current = live.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(0);
         let is_new = |ordinal| {
             let claim = input.stack.names.claim(&pool.stateful_set, VolumeContent::Data, ordinal);
             input
                 .observed
                 .objects
                 .get(&claim)
-                .is_none_or(|it| it.annotation(ANNOTATION_MEMBER).is_none())
+                .is_none_or(|live| live.annotation(ANNOTATION_MEMBER).is_none())
         };
         current > pool.replicas() || (current..pool.replicas()).any(is_new)
     };
-    if cluster.pools.iter().any(changes_members)
-        || !retired_pools::pools(input, name, cluster).is_empty()
+    if cluster.pools.iter().any(changes_members) || !retired_pools::pools(input, cluster).is_empty()
     {
         found.block(
-            &address,
+            address,
             Rule::Upgrade,
             format!("cannot add or remove members during the upgrade from {from} to {to}"),
             "revert the pools and their `nodes` to match Kubernetes, and apply only the new version. Change the pools \
@@ -57,15 +56,13 @@ pub fn check(input: &PlanInput<'_>, name: &str, cluster: &DesiredCluster) -> Fin
         "{title}s of versions {from} and {to} are incompatible, so all members restart at once. The database is down \
          until a majority of the members are running again"
     );
-    if input.consents.contains(&address.to_string()) {
+
+    let help = format!(
+        "confirm with --consent {address} during a maintenance window, or stay within the current release series"
+    );
+    let refusal = RefusalDraft::new(format!("downtime: {downtime}"), help);
+    if found.require_consent(input, &address.to_string(), address, Rule::Upgrade, refusal) {
         found.note(format!("Warning: downtime. In {address}, {downtime}."));
-    } else {
-        let help = format!(
-            "confirm with --consent {address} during a maintenance window, or stay within the current release series"
-        );
-        let refusal =
-            RefusalDraft::new(format!("downtime: {downtime}"), help).with_consents([&address]);
-        found.refuse(&address, Rule::Upgrade, refusal);
     }
     found
 }
@@ -77,10 +74,7 @@ fn check_offline_downgrade(input: &PlanInput<'_>, found: &mut Findings, cluster:
     let is_older = |ran: &&str| version_numbers(release) < version_numbers(ran);
     let Some(ran) = versions::newest_started(input, &cluster.name).filter(is_older) else { return };
     let address = input.stack.cluster_address(&cluster.name).to_string();
-    if input.consents.contains(&address) {
-        found.used_consents.insert(address);
-        return;
-    }
+
     let why = format!(
         "the members were started with version {ran} and do not respond. Version {release} may not be able to read the \
          data that they wrote"
@@ -88,8 +82,8 @@ fn check_offline_downgrade(input: &PlanInput<'_>, found: &mut Findings, cluster:
     let help = format!(
         "set version = \"{ran}\" or later. If {ran} never worked, confirm the downgrade with --consent {address}"
     );
-    let refusal = RefusalDraft::new(why, help).with_consents([&address]);
-    found.refuse(&address, Rule::Downgrade, with_tag_help(input, cluster, refusal));
+    let refusal = with_tag_help(input, cluster, RefusalDraft::new(why, help));
+    found.require_consent(input, &address, &address, Rule::Downgrade, refusal);
 }
 
 /// Checks a cluster's version change. A downgrade is refused, because the older version may not read the existing data.
@@ -128,13 +122,11 @@ pub fn check_upgrade(input: &PlanInput<'_>, cluster: &Cluster, from: &str) -> Fi
                 with_tag_help(input, cluster, unsupported.into()),
             );
         }
-        Err(UpgradeError::NeedsPreparation(_)) if input.consents.contains(&address) => {
-            found.used_consents.insert(address);
-        }
+
         Err(UpgradeError::NeedsPreparation(unsupported)) => {
             let help = format!("{}. Then confirm with --consent {address}", unsupported.help);
-            let refusal = RefusalDraft::new(unsupported.reason, help).with_consents([&address]);
-            found.refuse(&address, Rule::Upgrade, refusal);
+            let refusal = RefusalDraft::new(unsupported.reason, help);
+            found.require_consent(input, &address, &address, Rule::Upgrade, refusal);
         }
     }
     found
@@ -155,7 +147,7 @@ pub fn refuse_older(input: &PlanInput<'_>, cluster: &Cluster, than: &str, why: S
 fn warn_tag_mismatch(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluster) {
     let Some(tagged) = versions::tagged_release(input, cluster) else { return };
     if tagged != versions::release(input, cluster) {
-        found.used_consents.insert(versions::tag_consent(input, cluster));
+        found.use_consent(input, &versions::tag_consent(input, cluster));
         return;
     }
     found.note(format!(

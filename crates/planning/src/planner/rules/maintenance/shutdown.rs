@@ -8,12 +8,11 @@ use tsinfra_model::names;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::summarize_names;
 
+use crate::model::cluster::ClusterModel;
 use crate::planner::facts::membership::live_pools::LivePool;
 use crate::planner::facts::objects::ownership;
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::replacements::describe_outage;
 use crate::planner::rules::storage::lost_claims;
 
@@ -24,7 +23,8 @@ pub fn check_stop(
     pools: &[LivePool<'_>],
 ) -> Findings {
     let mut found = Findings::default();
-    for member in pools.iter().flat_map(|pool| &pool.members).filter(|it| it.pod.is_some()) {
+    for member in pools.iter().flat_map(|pool| &pool.members).filter(|member| member.pod.is_some())
+    {
         for (claim, _) in member.claims.iter().filter(|(_, live)| live.is_terminating()) {
             let name = &member.key.name;
             found.block(
@@ -66,8 +66,8 @@ pub fn why_degraded(
     let mut down: BTreeSet<&str> = topology
         .members
         .keys()
-        .filter(|it| topology.is_unreachable(it))
-        .map(|it| host(it))
+        .filter(|address| topology.is_unreachable(address))
+        .map(|address| host(address))
         .collect();
     for pool in pools {
         for member in &pool.members {
@@ -91,15 +91,13 @@ pub fn require_consent(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, why: &
         "{why}, so tsinfra cannot wait for the replicas to catch up. Some rows may be on only one volume until the \
          cluster runs again"
     );
-    if input.consents.contains(&consent) {
+
+    let help = format!(
+        "recover the cluster first (see `tsinfra status STACK`), or stop it anyway with --consent {consent}"
+    );
+    let refusal = RefusalDraft::new(&problem, help);
+    if found.require_consent(input, &consent, address, Rule::Stopped, refusal) {
         found.note(format!("Warning: in {address}, {problem}."));
-        found.used_consents.insert(consent);
-    } else {
-        let help = format!(
-            "recover the cluster first (see `tsinfra status STACK`), or stop it anyway with --consent {consent}"
-        );
-        let refusal = RefusalDraft::new(problem, help).with_consents([consent]);
-        found.refuse(address, Rule::Stopped, refusal);
     }
     found
 }

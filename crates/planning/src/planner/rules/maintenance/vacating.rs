@@ -1,4 +1,4 @@
-//! The conditions for moving members off a node: the node is cordoned, and each member has somewhere to go.
+//! The conditions for moving members off a node, and what the stack still has there afterwards.
 
 use std::collections::BTreeSet;
 
@@ -18,9 +18,8 @@ use crate::planner::facts::membership::destinations::{Destinations, NoDestinatio
 use crate::planner::facts::membership::members;
 use crate::planner::facts::membership::residents::{Resident, VacatedNode};
 use crate::planner::facts::storage::free_volumes::node_capacity;
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::databases::colocation::consent_address;
 use crate::planner::rules::storage::terminating_claims;
 
@@ -63,9 +62,9 @@ pub fn check<'a>(
             // A re-created member is empty, so it brings no replica next to another.
             Ok(_) if is_pinned => {}
             Ok(nodes) => {
-                for domain in shared_domains(node, resident, (&destinations, &nodes)) {
+                for domain in shared_domains(node, resident, &destinations, &nodes) {
                     let consent = consent_address(input.stack, cluster.name, domain);
-                    found.merge(require_consent(input, (resident, domain), consent));
+                    found.merge(require_consent(input, resident, domain, consent));
                 }
             }
         }
@@ -88,14 +87,13 @@ fn check_cordon(
 ) -> Findings {
     let mut found = Findings::default();
     let Some(live) = node.live else { return found };
-    let is_accepted = |it: &&Resident<'_>| {
-        it.pool
+    let is_accepted = |resident: &&Resident<'_>| {
+        resident
+            .pool
             .live
             .is_some_and(|set| scheduling::mismatch(set.as_set().template(), &live.value).is_none())
     };
-    let Some(resident) = residents.iter().find(is_accepted) else {
-        return found;
-    };
+    let Some(resident) = residents.iter().find(is_accepted) else { return found };
     let (reason, help) = if live.as_node().is_cordoned() {
         (
             format!("{} tolerates the cordon", resident.pool.address),
@@ -118,7 +116,8 @@ fn check_undeclared(
     node: VacatedNode<'_>,
     residents: &[Resident<'_>],
 ) -> Findings {
-    let (mut found, known) = (Findings::default(), residents.iter().map(|it| &it.member.key));
+    let (mut found, known) =
+        (Findings::default(), residents.iter().map(|resident| &resident.member.key));
     let known: BTreeSet<&ObjectKey> = known.collect();
     for (key, pod) in input.observed.of_kind(Kind::Pod).filter(|(_, pod)| node.has_pod(pod)) {
         let is_member =
@@ -211,8 +210,12 @@ fn no_destination(
 ) -> RefusalDraft {
     let local = node_capacity::local_volumes(input, resident.pool.declared).into_iter();
     let volumes: Vec<String> = local
-        .map(|it| {
-            format!("a volume of at least {} to {}", it.size, input.stack.tier_address(&it.tier))
+        .map(|storage| {
+            format!(
+                "a volume of at least {} to {}",
+                storage.size,
+                input.stack.tier_address(&storage.tier)
+            )
         })
         .collect();
     let add_volumes = |node: &str| {
@@ -250,18 +253,21 @@ fn no_destination(
 fn shared_domains(
     vacated: VacatedNode<'_>,
     resident: &Resident<'_>,
-    (destinations, nodes): (&Destinations<'_>, &[&LiveObject]),
+    destinations: &Destinations<'_>,
+    nodes: &[&LiveObject],
 ) -> Vec<FailureDomain> {
     let Resident { cluster, pool, member, .. } = *resident;
     let is_peer = |role: Role| {
         role != Role::Compute && (role == Role::Control) == (pool.role == Role::Control)
     };
-    let peers = cluster.pools.iter().filter(|it| is_peer(it.role) && is_peer(pool.role));
-    let peers = peers.flat_map(|it| &it.members).filter(|it| it.key != member.key);
-    let peers: Vec<&LiveObject> = peers.filter_map(|it| destinations.node_of(&it.key)).collect();
+    let peers = cluster.pools.iter().filter(|peer| is_peer(peer.role) && is_peer(pool.role));
+    let peers = peers.flat_map(|peer| &peer.members).filter(|peer| peer.key != member.key);
+    let peers: Vec<&LiveObject> =
+        peers.filter_map(|peer| destinations.node_of(&peer.key)).collect();
     let is_lost = |(_, label): &(FailureDomain, &str)| {
         let used: BTreeSet<&str> = peers.iter().filter_map(|node| node.label(label)).collect();
-        let is_shared = |node: &LiveObject| node.label(label).is_some_and(|it| used.contains(it));
+        let is_shared =
+            |node: &LiveObject| node.label(label).is_some_and(|domain| used.contains(domain));
         !vacated.live.is_some_and(is_shared) && nodes.iter().any(|node| is_shared(node))
     };
     let all = [(FailureDomain::Host, LABEL_HOSTNAME), (FailureDomain::Zone, LABEL_ZONE)];
@@ -271,7 +277,8 @@ fn shared_domains(
 /// Safety rule 16: replicas end up on fewer nodes or in fewer zones only with consent.
 fn require_consent(
     input: &PlanInput<'_>,
-    (resident, domain): (&Resident<'_>, FailureDomain),
+    resident: &Resident<'_>,
+    domain: FailureDomain,
     consent: String,
 ) -> Findings {
     let (mut found, name, title) =
@@ -288,13 +295,62 @@ fn require_consent(
     let reason = format!(
         "risk of data loss or downtime if one {place} fails. Kubernetes may make {name} share a {place} with another {title}"
     );
-    if input.consents.contains(&consent) {
+
+    let help = format!("{fix}, or accept the risk with --consent {consent}");
+    let (address, refusal) = (&resident.cluster.address, RefusalDraft::new(&reason, help));
+    if found.require_consent(input, &consent, address, Rule::Placement, refusal) {
         found.note(format!("Warning: {reason}."));
-        found.used_consents.insert(consent);
-    } else {
-        let help = format!("{fix}, or accept the risk with --consent {consent}");
-        let refusal = RefusalDraft::new(reason, help).with_consents([consent]);
-        found.refuse(&resident.cluster.address, Rule::Placement, refusal);
     }
     found
+}
+
+/// Returns the result of `vacate`, in full sentences.
+pub fn conclusions(input: &PlanInput<'_>, node: VacatedNode<'_>) -> Vec<String> {
+    let (stack, name) = (&input.stack.name, node.name);
+    let is_ours = |live: &LiveObject| live.label(LABEL_STACK) == Some(stack);
+    let was_ours = |volume: &LiveObject| {
+        let set = volume.claim_ref().and_then(|claim| input.stack.names.set_of_claim(&claim));
+        set.is_some_and(|set| input.desired.pool_of(&set).is_some())
+            || volume
+                .claim_ref()
+                .and_then(|claim| input.observed.objects.get(&claim))
+                .is_some_and(is_ours)
+    };
+    let volumes = input.observed.of_kind(Kind::PersistentVolume);
+    let volumes = volumes
+        .filter(|(_, volume)| node.has_volume(volume) && (is_ours(volume) || was_ours(volume)));
+    let mut remaining: Vec<String> =
+        volumes.map(|(key, live)| describe_volume(input, key, live)).collect();
+    let pods =
+        input.observed.of_kind(Kind::Pod).filter(|(_, pod)| is_ours(pod) && node.has_pod(pod));
+    remaining.extend(pods.map(|(key, _)| {
+        format!("{key} belongs to a helper Job. `tsinfra apply STACK` deletes it.")
+    }));
+    let mut lines = vec![if remaining.is_empty() {
+        format!("Stack `{stack}` has nothing left on node {name}.")
+    } else {
+        format!("No member of stack `{stack}` is on node {name}, but these objects remain there:")
+    }];
+    lines.extend(remaining);
+    if node.live.is_some_and(|live| !live.as_node().is_cordoned()) {
+        let cordon = cordon_command(input, "cordon", name);
+        lines.push(format!("The node is not cordoned. To keep new members off it, run {cordon}."));
+    }
+    lines
+}
+
+fn describe_volume(input: &PlanInput<'_>, key: &ObjectKey, volume: &LiveObject) -> String {
+    let claim = volume.claim_ref();
+    let bound = claim.as_ref().and_then(|claim| input.observed.objects.get(claim));
+    let is_bound = bound.is_some_and(|claim| claim.as_claim().volume_name() == Some(&key.name));
+    match claim {
+        Some(claim) if is_bound => format!(
+            "Warning: {key} holds the retained data of {claim}. Removing the node causes data loss if you still need that data."
+        ),
+        Some(claim) => format!(
+            "{key} is released. It keeps the old data of {}, which no member uses.",
+            claim.name
+        ),
+        None => format!("{key} is unused."),
+    }
 }

@@ -6,8 +6,8 @@ use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartureError;
 use crate::planner::facts::membership::retired_pools;
 use crate::planner::facts::objects::nodes;
+use crate::planner::findings::{RefusalDraft, consent_flags};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::{RefusalDraft, consent_flags};
 use crate::planner::rules::membership::forced_removals;
 use crate::planner::rules::membership::forced_removals::FIX_RESCHEDULE;
 use crate::planner::rules::membership::replacements::describe_outage;
@@ -17,7 +17,7 @@ pub fn refusal(
     shrinking: &ShrinkingPool<'_>,
     error: DepartureError,
 ) -> RefusalDraft {
-    let (cluster, pool) = (&shrinking.cluster.name, shrinking.desired);
+    let (cluster, pool) = (shrinking.cluster.name, shrinking.desired);
     let address = input.stack.pool_address(cluster, &pool.name);
     let cancel_help = if retired_pools::is_retired(pool) {
         format!(
@@ -64,7 +64,7 @@ pub fn refusal(
             let elsewhere = if input
                 .model
                 .pool(&pool.stateful_set)
-                .is_none_or(|it| nodes::has_node_local_volumes(input, it))
+                .is_none_or(|model| nodes::has_node_local_volumes(input, model))
             {
                 String::new()
             } else {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
-use db_engine::engine::MemberState;
+use db_engine::engine::{MemberState, host};
 use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::remedy::MemberFix;
@@ -15,20 +15,20 @@ use tsinfra_model::stack::Cluster;
 use tsinfra_model::wording;
 
 use crate::desired::members;
+use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::dead_member::{
-    DeadMember, ReplacementStatus, is_skipped_by_scale_out,
+    DeadMember, ReplacementStatus, is_skipped_by_scale_out, lost_members,
 };
 use crate::planner::facts::membership::seed;
-use crate::planner::facts::objects::differences::restarts_members;
+use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::nodes::{
-    PodNodeState, has_node_local_volumes, is_lost_with_node, node_state, {self},
+    PodNodeState, has_node_local_volumes, is_lost_with_node, node_state,
 };
-use crate::planner::facts::objects::ownership;
-use crate::planner::findings::{Changes, Findings};
+use crate::planner::facts::objects::{nodes, ownership};
+use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::model::member::MemberModel;
-use crate::planner::model::pool::PoolModel;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::forced_removals::FIX_RESCHEDULE;
 use crate::planner::rules::membership::replacements;
 
@@ -80,8 +80,8 @@ pub fn report(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
 fn is_fixed_seed(input: &PlanInput<'_>, cluster: &Cluster, address: &str) -> bool {
     driver(cluster.engine).info().bootstrap_statement.is_none()
         && members::spec(input.stack, cluster).seed_host == address
-        && !seed::can_rejoin_via_peer(input, &cluster.name, address)
-        && !seed::needs_cluster_id(input, &cluster.name, address)
+        && !seed::can_rejoin_via_peer(input, cluster, address)
+        && !seed::needs_cluster_id(input, cluster, address)
 }
 
 fn report_member(
@@ -143,9 +143,7 @@ fn report_member(
 /// Notes that a replaced voter stays out of the quorum until the next plan. Voters can change only while all other voters run.
 pub fn note_missing_voter(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Findings {
     let mut found = Findings::default();
-    let Some(topology) = lost.cluster.topology else {
-        return found;
-    };
+    let Some(topology) = lost.cluster.topology else { return found };
     // If the engine does not choose voters by statement, an empty member joins and votes automatically.
     let votes_automatically = lost.cluster.engine.info().voters_count().is_none();
     if topology.voters.contains_key(&lost.address) && !votes_automatically {
@@ -170,10 +168,7 @@ pub fn refuse_concurrent_changes(
     let is_disruptive = |pool: &&PoolModel<'_>| {
         changes.get(&pool.stateful_set).is_some_and(|change| {
             change.operation == ChangeOperation::Replace
-                || change
-                    .fields
-                    .iter()
-                    .any(|field| restarts_members(input, &pool.stateful_set, field))
+                || any_restarts_members(input, &pool.stateful_set, &change.fields)
         })
     };
     if let Some(pool) = lost.cluster.pools.iter().find(is_disruptive) {
@@ -242,7 +237,10 @@ pub fn note_stuck_pods(input: &PlanInput<'_>, cluster: &str) -> Findings {
 /// Refuses to wait for members with new, empty volumes. The database rejects them because it still expects the old members.
 fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
     for pool in input.model.pools() {
-        let all = pool.members.iter().filter_map(|it| DeadMember::from_pod(input, it.key.clone()));
+        let all = pool
+            .members
+            .iter()
+            .filter_map(|member| DeadMember::from_pod(input, member.key.clone()));
         let needs_replacement = |lost: &DeadMember<'_>| {
             lost.has_new_volumes(input) && !input.is_declared_lost(&lost.pod)
         };
@@ -297,4 +295,31 @@ pub fn refuse_running_member(input: &PlanInput<'_>, plan: Plan) -> Plan {
     // The pool's other changes were not requested, so the refusal stands alone.
     let (changes, steps, notes) = Default::default();
     Plan { changes, steps, notes, selection: None, refusals: vec![refusal], ..plan }
+}
+
+/// Refuses new members while the seed member's node is down. Members that return with their data already know their peers.
+pub fn refuse_if_seed_down(
+    input: &PlanInput<'_>,
+
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
+) -> Findings {
+    let mut found = Findings::default();
+    if pool.members.iter().all(|member| member.claim_with_member_id().is_some()) {
+        return found;
+    }
+    let mut lost = cluster.pools.iter().flat_map(|pool| lost_members(input, pool));
+    if let Some(seed) =
+        lost.find(|address| seed::can_rejoin_via_peer(input, cluster.declared, address))
+    {
+        let seed = host(seed);
+        let reason = format!(
+            "new members join through the seed node {seed}, but its Kubernetes node is down"
+        );
+        let help =
+            format!("recover the Kubernetes node, or run `tsinfra replace STACK {seed}` first");
+        let refusal = RefusalDraft::new(reason, help).with_remedy(seed, MemberFix::Replace);
+        found.refuse(&pool.address, Rule::Quorum, refusal);
+    }
+    found
 }

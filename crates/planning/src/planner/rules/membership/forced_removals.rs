@@ -6,7 +6,7 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::wording;
 
 use crate::planner::facts::membership::forced_removal::ForcedRemoval;
-use crate::planner::refusal::{RefusalDraft, consent_flags};
+use crate::planner::findings::{RefusalDraft, consent_flags};
 
 /// The fix for a member on a failed node whose volume is not tied to that node.
 pub const FIX_RESCHEDULE: &str = "delete the failed Node object or taint it with node.kubernetes.io/out-of-service, so that Kubernetes \
@@ -69,11 +69,11 @@ fn consents(pod: Option<&ObjectKey>, lost: &[String]) -> Vec<String> {
 }
 
 /// Formats the first few region group IDs, and the number of remaining groups.
-fn format_group_ids(groups: &[i64], words: &EngineTerms) -> String {
+fn format_group_ids(groups: &[i64], terms: &EngineTerms) -> String {
     const SHOWN: usize = 8;
     let ids: Vec<String> = groups.iter().take(SHOWN).map(ToString::to_string).collect();
     let more = groups.len().saturating_sub(SHOWN);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let plural = if groups.len() == 1 { "" } else { "s" };
-    format!("{}{plural} {}{more}", words.id_prefix, ids.join(", "))
+    format!("{}{plural} {}{more}", terms.id_prefix, ids.join(", "))
 }

@@ -7,11 +7,11 @@ use db_engine::engine::host;
 use tsinfra_model::wording::replica_count;
 
 use crate::desired::members;
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 
 /// The number of additional regions that a member needs room for. A new database adds one data region and one schema region.
 const MIN_SPARE_REGIONS: u64 = 2;
@@ -45,7 +45,7 @@ fn note(input: &PlanInput<'_>, plan: &PlanDraft, model: &PoolModel<'_>) -> Optio
     let spec = members::spec(input.stack, cluster);
     let pool_spec = members::pool_spec(input.stack, cluster, pool);
     let cluster_address = input.stack.cluster_address(&cluster.name);
-    let changes = changes(plan, (&cluster.name, cluster_address.name()));
+    let changes = changes(plan, &cluster.name, cluster_address.name());
     let count = |address: &String| {
         let now = topology.members.get(address).map_or(0, |member| member.regions);
         let (added, removed) = changes.get(host(address)).copied().unwrap_or((0, 0));
@@ -55,7 +55,7 @@ fn note(input: &PlanInput<'_>, plan: &PlanDraft, model: &PoolModel<'_>) -> Optio
     let counts = addresses.iter().map(|address| (address, count(address)));
     let (address, (now, regions)) = counts.max_by_key(|(_, (_, regions))| *regions)?;
     let room = driver(cluster.engine).region_capacity(&spec, &pool_spec, regions)?;
-    let words = driver(cluster.engine).info().terms;
+    let terms = driver(cluster.engine).info().terms;
     (room < MIN_SPARE_REGIONS).then(|| {
         format!(
             "{} is low on memory for {what}s. {} {} {}, and its {} of memory may {}. A member at its memory limit \
@@ -63,10 +63,10 @@ fn note(input: &PlanInput<'_>, plan: &PlanDraft, model: &PoolModel<'_>) -> Optio
             model.address,
             host(address),
             if regions == now { "holds" } else { "will hold" },
-            replica_count(regions, words),
+            replica_count(regions, terms),
             pool.memory,
             if room == 0 { "not be enough for any more".to_owned() } else { format!("be enough for only {room} more") },
-            what = words.shard,
+            what = terms.shard,
         )
     })
 }
@@ -75,14 +75,16 @@ fn note(input: &PlanInput<'_>, plan: &PlanDraft, model: &PoolModel<'_>) -> Optio
 /// steps use the original name and region summaries use the current name.
 fn changes<'a>(
     plan: &'a PlanDraft,
-    (cluster, current_name): (&str, &str),
+    cluster: &str,
+    current_name: &str,
 ) -> BTreeMap<&'a str, (u64, u64)> {
     let mut changes: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     if !plan.moves.contains_key(cluster) {
         return changes;
     }
     let impacts = plan.impacts.iter().filter(|impact| impact.cluster == current_name);
-    for region_move in impacts.filter_map(|impact| impact.moving.as_ref()).flat_map(|it| &it.moves)
+    for region_move in
+        impacts.filter_map(|impact| impact.moving.as_ref()).flat_map(|moving| &moving.moves)
     {
         changes.entry(&region_move.to).or_default().0 += 1;
         changes.entry(&region_move.from).or_default().1 += 1;

@@ -6,11 +6,11 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Spread;
 
 use crate::desired::spread::layout::{PlacedMember, PoolLayout, SpreadRule};
+use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::members::has_old_template;
 use crate::planner::facts::storage::free_volumes::is_without_volume;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
-use crate::planner::model::pool::PoolModel;
 
 /// Plays the pool's rolling restart against the desired pod template, and refuses it if a member would stay Pending.
 pub fn refuse_restart(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
@@ -26,7 +26,7 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     for (index, member) in pool.members.iter().enumerate().rev() {
         let restarts = member.pod.is_some_and(|pod| has_old_template(input, pool, pod, changes));
         // A member without volumes has not run yet, or is being replaced.
-        let has_data = member.storage.iter().any(|it| !is_without_volume(input, &it.key));
+        let has_data = member.storage.iter().any(|volume| !is_without_volume(input, &volume.key));
         if restarts && has_data && !layout.restart(index) {
             let (why, help) = explain(&layout, &layout.members[index]);
             let reason =

@@ -11,12 +11,10 @@ use crate::planner::facts::storage::free_volumes;
 use crate::planner::facts::storage::free_volumes::available::{
     AvailableVolumes, NodeVolumes, take_smallest,
 };
-use crate::planner::facts::storage::free_volumes::node_capacity::{
-    NodeCapacity, {self},
-};
-use crate::planner::findings::Findings;
+use crate::planner::facts::storage::free_volumes::node_capacity;
+use crate::planner::facts::storage::free_volumes::node_capacity::NodeCapacity;
+use crate::planner::findings::{Findings, RefusalDraft, consent_flags};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::{RefusalDraft, consent_flags};
 
 /// Refuses new members if no single node has all the local volumes that they need. Earlier checks cover the overall totals.
 pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
@@ -24,15 +22,19 @@ pub fn check(input: &PlanInput<'_>, earlier: &Findings) -> Findings {
     let mut stocks: BTreeMap<Vec<(&str, u64)>, AvailableVolumes<'_>> = BTreeMap::new();
     for pool in input.model.pools() {
         let local = node_capacity::local_volumes(input, pool.declared);
-        let addresses: BTreeSet<String> =
-            local.iter().map(|it| input.stack.tier_address(&it.tier).to_string()).collect();
-        let is_refused = earlier.refusals.iter().any(|it| addresses.contains(&it.address));
+        let addresses: BTreeSet<String> = local
+            .iter()
+            .map(|storage| input.stack.tier_address(&storage.tier).to_string())
+            .collect();
+        let is_refused =
+            earlier.refusals.iter().any(|refusal| addresses.contains(&refusal.address));
         let mut claims = pool.members.iter().flat_map(|member| &member.storage);
         if !local.is_empty()
             && !is_refused
-            && claims.any(|it| free_volumes::is_without_volume(input, &it.key))
+            && claims.any(|claim| free_volumes::is_without_volume(input, &claim.key))
         {
-            let wanted = local.iter().map(|it| (it.tier.as_str(), it.size.bytes())).collect();
+            let wanted =
+                local.iter().map(|storage| (storage.tier.as_str(), storage.size.bytes())).collect();
             let stock = stocks.entry(wanted);
             let stock =
                 stock.or_insert_with(|| AvailableVolumes::new(input, local, &free_volumes::free));

@@ -11,6 +11,8 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::count;
 
 use crate::desired::DesiredPool;
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::certificates::is_down_after_expiry;
 use crate::planner::facts::membership::dead_member::DeadMember;
 use crate::planner::facts::membership::{members, orphans, quorum};
@@ -18,10 +20,8 @@ use crate::planner::facts::objects::differences;
 use crate::planner::facts::objects::nodes::why_unschedulable;
 use crate::planner::facts::storage::directories;
 use crate::planner::facts::storage::directories::find_node;
-use crate::planner::findings::Findings;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::model::pool::PoolModel;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::node_volumes::describe_rejection;
 use crate::planner::rules::membership::{node_fit, replacements};
 use crate::planner::rules::storage::terminating_claims;
@@ -47,7 +47,7 @@ pub fn check_orphans(input: &PlanInput<'_>) -> Findings {
         let Some(replicas) = wanted.map(DesiredPool::replicas) else { continue };
         let mut undrained = pods.clone();
         undrained.retain(|(key, _)| {
-            wanted.is_some_and(|it| !orphans::is_decommissioned(input, cluster, it, key))
+            wanted.is_some_and(|pool| !orphans::is_decommissioned(input, cluster, pool, key))
         });
         let needed = orphans::replicas_needed(&undrained);
         if replicas < needed {
@@ -73,11 +73,9 @@ pub fn refuse_unsafe_restart(
     fields: &[FieldChange],
 ) -> Findings {
     let mut found = Findings::default();
-    let restarts = fields.iter().any(|field| differences::restarts_members(input, key, field));
+    let restarts = differences::any_restarts_members(input, key, fields);
     let cluster = live.label(LABEL_CLUSTER).unwrap_or_default();
-    let (true, Some(desired)) = (restarts, input.model.cluster(cluster)) else {
-        return found;
-    };
+    let (true, Some(desired)) = (restarts, input.model.cluster(cluster)) else { return found };
     let Some(pool) = desired.pools.iter().find(|pool| pool.stateful_set == *key) else {
         return found;
     };
@@ -122,27 +120,21 @@ pub fn refuse_unsafe_restart(
 
 /// The reason that no member of an unchanged pool may restart: a terminating PVC would be deleted, or a member could not start
 /// again.
-pub fn restart_blocker(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> Option<String> {
-    let first = restart_refusals(input, cluster, pool).refusals.pop_first()?;
+pub fn restart_blocker(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<String> {
+    let first = restart_refusals(input, pool).refusals.pop_first()?;
     Some(format!("{}: {} ({})", first.address, first.reason, first.help))
 }
 
 /// The refusals behind [`restart_blocker`], for a restart that the user has requested.
-pub fn restart_refusals(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> Findings {
+pub fn restart_refusals(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let found = terminating_claims::refuse_restart(input, pool);
-    let mut pools = input.model.cluster(cluster).into_iter().flat_map(|it| &it.pools);
-    match pools.find(|it| it.name == pool.name) {
-        Some(pool) if !found.is_refused() => refuse_unschedulable(input, pool),
-        _ => found,
-    }
+    if found.is_refused() { found } else { refuse_unschedulable(input, pool) }
 }
 
 /// Refuses a restart that would interrupt a member's decommissioning (safety rules 2 and 3). Returns true if the restart was
 /// refused.
 fn refuse_during_drain(found: &mut Findings, pool: &PoolModel<'_>) -> bool {
-    let Some(topology) = pool.topology else {
-        return false;
-    };
+    let Some(topology) = pool.topology else { return false };
     let mut members = topology.members.iter();
     let draining = members.find(|(_, member)| member.state == MemberState::Leaving);
     if let Some((address, member)) = draining {
@@ -220,13 +212,12 @@ fn refuse_unschedulable(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
 /// Refuses a restart while a member is stopped by a scale-down without a drain, because that member's replicas are unavailable.
 pub fn check_stopped_members(
     input: &PlanInput<'_>,
-
-    (cluster, pool): (&str, &DesiredPool),
+    cluster: &ClusterModel<'_>,
+    pool: &DesiredPool,
     topology: &Topology,
 ) -> Findings {
     let mut found = Findings::default();
-    let pools = || input.desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
-    let is_declared = |address: &String| pools().any(|pool| pool.addresses.contains(address));
+
     let is_force_removed =
         |address: &String| input.is_declared_lost(&members::pod_at(pool, address));
     let is_running = |address: &String| {
@@ -237,7 +228,7 @@ pub fn check_stopped_members(
     let is_stopped = |(address, member): &(&String, &TopologyMember)| {
         !is_running(address)
             && member.regions > 0
-            && !is_declared(address)
+            && !cluster.declares(address)
             && !is_force_removed(address)
     };
     if let Some((address, _)) = topology.members.iter().find(is_stopped) {

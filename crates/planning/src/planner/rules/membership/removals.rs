@@ -7,33 +7,31 @@ use serde_json::Value;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::remedy::MemberFix;
 use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::plan::{ChangeOperation, FieldChange};
+use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 use tsinfra_model::wording::{bytes as size, count};
 
 use crate::desired::DesiredPool;
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::facts::membership::departures::ShrinkingPool;
 use crate::planner::facts::membership::removal::DepartingMember;
 use crate::planner::facts::membership::retired_pools;
-use crate::planner::findings::{Changes, Findings};
+use crate::planner::facts::objects::differences::any_restarts_members;
+use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::departures;
 
 const NO_SPACE_FIX: &str =
     "keep more members, or expand the volumes of the remaining members first";
 
 /// Reports the departing members that `apply` waits for because they are not ready.
-pub fn report_unready_members(departing_members: &[(u32, DepartingMember)]) -> Findings {
+pub fn report_unready_members(departing_members: &[DepartingMember]) -> Findings {
     let mut found = Findings::default();
     let is_down = |member: &DepartingMember| {
-        member.listed.as_ref().is_some_and(|it| it.down_status.is_some())
+        member.listed.as_ref().is_some_and(|listed| listed.down_status.is_some())
     };
-    for (_, DepartingMember { pod, .. }) in
-        departing_members.iter().filter(|(_, member)| is_down(member))
-    {
+    for DepartingMember { pod, .. } in departing_members.iter().filter(|member| is_down(member)) {
         let text = format!(
             "{} is not ready, so `apply` waits for it. If the member has failed permanently, force-remove it with \
              `--consent {pod}`.",
@@ -47,22 +45,19 @@ pub fn report_unready_members(departing_members: &[(u32, DepartingMember)]) -> F
 /// Whether the scale-in of one of the cluster's pools is already refused.
 pub fn is_refused(earlier: &Findings, regions: &RegionContext<'_>) -> bool {
     let pools = format!("{}.", regions.input.stack.cluster_address(regions.cluster));
-    earlier.refusals.iter().any(|it| it.rule == Rule::ScaleIn && it.address.starts_with(&pools))
+    earlier
+        .refusals
+        .iter()
+        .any(|refusal| refusal.rule == Rule::ScaleIn && refusal.address.starts_with(&pools))
 }
 
-pub fn warn_unknown_placement(input: &PlanInput<'_>, cluster: &str, why: &str) -> Findings {
+pub fn warn_unknown_placement(cluster: &ClusterModel<'_>, why: &str) -> Findings {
     let mut found = Findings::default();
-    let Some(topology) = input.observed.topology(cluster) else {
-        return found;
-    };
+    let Some(topology) = cluster.topology else { return found };
     if let Some(holder) = topology.members.values().find(|member| member.regions > 0) {
-        let pools = input.desired.clusters.get(cluster).into_iter().flat_map(|it| &it.pools);
-        let storage_pools: Vec<&DesiredPool> =
-            pools.filter(|pool| pool.role.stores_data()).collect();
-        let (cluster, held) =
-            (input.stack.cluster_address(cluster), terms_for_member(&holder.kind).shard);
-        found.note_for(storage_pools.iter().map(|pool| &pool.stateful_set), format!(
-            "The database did not report the placement of the {held}s in {cluster} ({why}). tsinfra cannot show how \
+        let (address, held) = (&cluster.address, terms_for_member(&holder.kind).shard);
+        found.note_for(cluster.storage_pools().map(|pool| &pool.stateful_set), format!(
+            "The database did not report the placement of the {held}s in {address} ({why}). tsinfra cannot show how \
              this plan affects them, or check that the remaining members have enough space."
         ));
     }
@@ -76,7 +71,7 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
     let id = |group: u32| held.groups.get(group as usize).copied().unwrap_or(-1);
     let saturate = |bytes: u128| u64::try_from(bytes).unwrap_or(u64::MAX);
     let (reason, help) = match failure {
-        EvacuationError::NoValidTarget { group, from, conflicts: bars } if bars.closed == 0 => (
+        EvacuationError::NoValidTarget { group, from, conflicts } if conflicts.closed == 0 => (
             format!(
                 "cannot move {} {} off {}, because every remaining member already holds a replica of it",
                 driver(engine).info().terms.id_prefix,
@@ -85,15 +80,15 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
             ),
             "keep more members",
         ),
-        EvacuationError::NoValidTarget { group, from, conflicts: bars } => (
+        EvacuationError::NoValidTarget { group, from, conflicts } => (
             format!(
                 "cannot move {} {} off {} (members that already hold a replica of it: {}, members that accept no \
                  replicas: {})",
                 driver(engine).info().terms.id_prefix,
                 id(*group),
                 regions.name(*from),
-                bars.holders,
-                bars.closed
+                conflicts.holders,
+                conflicts.closed
             ),
             "keep more members, or first recover the members that accept no replicas",
         ),
@@ -106,7 +101,7 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
             ),
             NO_SPACE_FIX,
         ),
-        EvacuationError::TargetsFull { group, from, bytes, max_free: most_room, .. } => (
+        EvacuationError::TargetsFull { group, from, bytes, max_free, .. } => (
             format!(
                 "not enough free space to drain the members: {} {} on {} needs {}, but no eligible member has room for \
                  more than {}",
@@ -114,7 +109,7 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
                 id(*group),
                 regions.name(*from),
                 size(*bytes),
-                size(*most_room)
+                size(*max_free)
             ),
             NO_SPACE_FIX,
         ),
@@ -127,14 +122,14 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
 /// user may only have meant to rename the pool.
 pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let mut found = Findings::default();
-    let name = cluster.name;
-    let pools = retired_pools::pools(input, name, cluster);
+
+    let pools = retired_pools::pools(input, cluster);
     for pool in &pools {
         let live = input.observed.objects.get(&pool.stateful_set);
         if !retired_pools::exists(input, &pool.stateful_set) {
             // The StatefulSet was deleted, but its members may not have been removed from the database.
             if cluster.topology.is_some() {
-                found.merge(check(input, name, pool));
+                found.merge(check(input, cluster, pool));
             }
         } else if live.is_some_and(LiveObject::is_terminating) {
             let help = "wait for the deletion to finish, then plan again";
@@ -144,8 +139,8 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
                 "the StatefulSet is being deleted",
                 help,
             );
-        } else if retired_pools::is_deferred(input, name, cluster) && pool.role != Role::Control {
-            let when = if retired_pools::awaited_pods(input, name, cluster).is_empty() {
+        } else if retired_pools::is_deferred(input, cluster) && pool.role != Role::Control {
+            let when = if retired_pools::awaited_pods(input, cluster).is_empty() {
                 "once all other members are running and the database responds"
             } else {
                 "once the new pods are scheduled and their nodes and zones are known"
@@ -155,8 +150,8 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
                  pool's members, {when}.",
                 pool.stateful_set
             ));
-        } else if !found.merge_refused(check(input, name, pool)) {
-            let address = input.stack.pool_address(name, &pool.name);
+        } else if !found.merge_refused(check(input, cluster, pool)) {
+            let address = input.stack.pool_address(cluster.name, &pool.name);
             let first = match pool.role {
                 Role::Control => "decommissions the pool's members one at a time",
                 _ => "moves the pool's data to the remaining members",
@@ -171,14 +166,14 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
 }
 
 /// Refuses a scale-in whose members cannot be drained now.
-pub fn check(input: &PlanInput<'_>, cluster: &str, pool: &DesiredPool) -> Findings {
+pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, pool: &DesiredPool) -> Findings {
     let mut found = Findings::default();
     let shrinking = ShrinkingPool::new(input, cluster, pool);
     if let Some(shrinking) = shrinking
         && let Err(error) = shrinking.departing_members(input)
     {
         let refusal = departures::refusal(input, &shrinking, error);
-        let address = input.stack.pool_address(cluster, &pool.name);
+        let address = input.stack.pool_address(cluster.name, &pool.name);
         let (current, wanted) =
             (count(shrinking.current_replicas as usize, "member"), pool.replicas());
         let reason = if retired_pools::is_retired(pool) {
@@ -208,8 +203,8 @@ pub fn warn_permanent_members(input: &PlanInput<'_>, changes: &Changes) -> Findi
                 && number(&field.after) > number(&field.before)
         };
         let change = changes.get(&pool.stateful_set);
-        if change.is_some_and(|it| {
-            it.operation != ChangeOperation::Create && it.fields.iter().any(is_scale_out)
+        if change.is_some_and(|change| {
+            change.operation != ChangeOperation::Create && change.fields.iter().any(is_scale_out)
         }) {
             let (address, members) = (&pool.address, pool.replicas());
             let message = format!(
@@ -219,6 +214,30 @@ pub fn warn_permanent_members(input: &PlanInput<'_>, changes: &Changes) -> Findi
             );
             found.note_for([&pool.stateful_set], message);
         }
+    }
+    found
+}
+
+/// Refuses a scale-in whose `change` also restarts members or re-creates the StatefulSet.
+pub fn refuse_other_changes(
+    input: &PlanInput<'_>,
+    shrinking: &ShrinkingPool<'_>,
+    change: &Change,
+) -> Findings {
+    let (mut found, name, pool) = (Findings::default(), shrinking.cluster.name, shrinking.desired);
+    let restart = any_restarts_members(input, &pool.stateful_set, &change.fields);
+    if restart || change.operation != ChangeOperation::Update {
+        let other_change =
+            if restart { "restart the remaining members" } else { "re-create the StatefulSet" };
+        found.block(
+            input.stack.pool_address(name, &pool.name),
+            Rule::ScaleIn,
+            format!("cannot scale in and {other_change} in the same plan"),
+            format!(
+                "set nodes = {} and apply the other changes first, then scale in",
+                shrinking.current_replicas
+            ),
+        );
     }
     found
 }

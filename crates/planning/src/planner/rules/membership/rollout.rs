@@ -1,12 +1,15 @@
 //! Notes and warnings about rolling restarts that are planned, incomplete or deferred.
 
-use db_engine::drivers::driver;
+use db_engine::cluster::Role;
 use db_engine::engine::{Topology, host};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::count;
 
 use crate::desired::{DesiredCluster, DesiredPool};
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::members;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
@@ -35,20 +38,17 @@ pub fn note_unready_members(input: &PlanInput<'_>, cluster: &DesiredCluster) -> 
 pub fn note_ignored_limit(
     input: &PlanInput<'_>,
     changes: &Changes,
-    cluster: &str,
-    pool: &DesiredPool,
+    pool: &PoolModel<'_>,
 ) -> Findings {
     let mut found = Findings::default();
-    let Some(declared) = input.stack.clusters.get(cluster) else { return found };
-    let Some(topology) = input.observed.topology(cluster) else {
-        return found;
-    };
+
+    let Some(topology) = pool.topology else { return found };
     let is_pending = changes.contains_key(&pool.stateful_set)
-        || !input.observed.objects.contains_key(&pool.stateful_set)
+        || pool.live.is_none()
         || members::is_rolling(input, pool);
-    let engine = driver(declared.engine);
+    let engine = pool.engine();
     let configured =
-        engine.info().region_limit_setting.zip(members::max_regions(declared, &pool.name));
+        engine.info().region_limit_setting.zip(members::max_regions(pool.cluster, &pool.name));
     let Some((setting, limit)) = configured.filter(|_| !is_pending && pool.role.stores_data())
     else {
         return found;
@@ -86,8 +86,8 @@ pub fn warn_downtime(topology: &Topology, pool: &DesiredPool, restarts: usize) -
 pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
     let mut found = Findings::default();
     let pods = input.observed.pods_of(&pool.stateful_set).filter(|(_, pod)| !pod.is_terminating());
-    let remaining =
-        pods.filter(|(key, _)| names::ordinal(key).is_some_and(|it| it < pool.replicas()));
+    let remaining = pods
+        .filter(|(key, _)| names::ordinal(key).is_some_and(|ordinal| ordinal < pool.replicas()));
     let old =
         remaining.filter(|(_, pod)| members::has_old_template(input, pool, pod, false)).count();
     let restarts_none = |set: &LiveObject| !set.has_rolling_update();
@@ -101,5 +101,44 @@ pub fn note_deferred_rollout(input: &PlanInput<'_>, pool: &DesiredPool) -> Findi
             ),
         );
     }
+    found
+}
+
+/// Returns whether this plan creates a missing StatefulSet, without which the database may be unable to recover.
+fn restores_members(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool {
+    let has_data = input.observed.claims_of(&pool.stateful_set).next().is_some();
+    pool.live.is_none() && (pool.role == Role::Control || has_data)
+}
+
+/// Refuses to restart running members while the topology is unknown. If this plan restores missing members, or the control members
+/// are the ones to restart, defers the restart to the next plan instead.
+pub fn defer_or_refuse(
+    input: &PlanInput<'_>,
+
+    cluster: &ClusterModel<'_>,
+    pool: &PoolModel<'_>,
+    members: usize,
+) -> Findings {
+    let mut found = Findings::default();
+    let may_recover = cluster.pools.iter().any(|pool| restores_members(input, pool));
+    let why = match cluster.outage {
+        Some(why) if !may_recover => format!(": {why}"),
+        _ if may_recover || pool.role == Role::Control => {
+            found.note_for(
+                [&pool.stateful_set],
+                format!(
+                    "The next plan restarts {} of `{}`, once the database responds.",
+                    count(members, pool.title),
+                    pool.stateful_set.name
+                ),
+            );
+            return found;
+        }
+        _ => String::new(),
+    };
+    let reason =
+        format!("cannot determine a safe restart order while the database does not respond{why}");
+    let help = "restore access to the database, or revert the change in the stack";
+    found.block(&pool.stateful_set, Rule::Quorum, reason, help);
     found
 }

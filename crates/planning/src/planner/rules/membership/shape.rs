@@ -9,12 +9,12 @@ use tsinfra_model::plan::{FieldChange, PlanPurpose};
 use tsinfra_model::wording::replica_count;
 
 use crate::desired::{DesiredCluster, labels, members, seed};
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
-use crate::planner::facts::membership::bootstrap;
+use crate::planner::facts::membership::seed::seeds_are_stopped;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use crate::planner::rules::membership::removals;
 use crate::planner::rules::objects::immutable;
 
@@ -29,7 +29,7 @@ pub fn check_identity(input: &PlanInput<'_>) -> Findings {
         // No database responds, so a destroy deletes nothing that belongs to a different one.
         let is_lost = is_uninitialized
             && input.purpose() != PlanPurpose::Destroy
-            && !bootstrap::seeds_are_stopped(input, name, cluster);
+            && !seeds_are_stopped(input, cluster);
         if is_lost && let Some(known) = database::stored_id(input, name) {
             found.block(
                 input.stack.cluster_address(name),
@@ -101,9 +101,10 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
         }
     }
     for (key, live) in database::live_sets(input) {
-        let is_own = |pool: &&PoolModel<'_>| live.label(LABEL_CLUSTER) == Some(&pool.cluster.name);
-        if let Some(pool) = input.model.pool(key).filter(is_own) {
-            found.merge(removals::check(input, &pool.cluster.name, pool));
+        if let Some((cluster, pool)) = input.model.cluster_and_pool(key)
+            && live.label(LABEL_CLUSTER) == Some(cluster.name)
+        {
+            found.merge(removals::check(input, cluster, pool));
         }
     }
     found
@@ -142,7 +143,7 @@ fn check_role_change(found: &mut Findings, pool: &PoolModel<'_>) {
     if engine.info().drains_compute_members || has_role && engine.info().can_move_groups {
         return;
     }
-    let holder = pool.topology.and_then(|it| it.members.iter().find(holds));
+    let holder = pool.topology.and_then(|topology| topology.members.iter().find(holds));
     if let Some((address, member)) = holder.filter(|_| !pool.role.stores_data()) {
         let held = replica_count(member.regions, engine.info().terms);
         found.block(
@@ -184,7 +185,7 @@ fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluste
     let Some(pool) = pool.filter(|_| cluster.engine.info().joins_through_seed_pool) else { return };
     let old = undeclared_sets(input, cluster).find_map(|live| live.label(LABEL_POOL));
     if let Some(old) = old.filter(|_| pool.live.is_none()) {
-        let [old, new] = [old, &pool.name].map(|it| input.stack.pool_address(cluster.name, it));
+        let [old, new] = [old, &pool.name].map(|name| input.stack.pool_address(cluster.name, name));
         found.block(
             &new,
             Rule::Founder,

@@ -13,16 +13,13 @@ use crate::desired::DesiredObject;
 use crate::planner::facts::membership::members::online_settings;
 use crate::planner::facts::membership::{dead_member, orphans};
 use crate::planner::facts::objects::differences::{
-    is_in_template, restarts_members, {self},
+    any_restarts_members, is_in_template, restarts_members,
 };
-use crate::planner::facts::objects::{field_managers, ownership, recreation};
-use crate::planner::facts::storage::expansion::{
-    SizeChange, {self},
-};
-use crate::planner::facts::storage::renamed_tiers;
-use crate::planner::findings::{Changes, Findings};
+use crate::planner::facts::objects::{differences, field_managers, ownership, recreation};
+use crate::planner::facts::storage::expansion::SizeChange;
+use crate::planner::facts::storage::{expansion, renamed_tiers};
+use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::membership::{quorum, shape};
 use crate::planner::rules::objects::immutable::FIX_BOOTSTRAP_POOL;
 use crate::planner::rules::objects::{immutable, reasons, refused};
@@ -44,7 +41,9 @@ pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
     }
     for (key, object) in &input.desired.objects {
         match input.observed.objects.get(key) {
-            None => drop(changes.insert(key.clone(), creation(input, &mut found, key, object))),
+            None => {
+                changes.insert(key.clone(), creation(input, &mut found, key, object));
+            }
             Some(_) if key.kind == Kind::Namespace => {}
             Some(live) if live.is_terminating() => found.block(
                 key,
@@ -56,8 +55,9 @@ pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
                 refuse_foreign(input, &mut found, key, live);
             }
             Some(live) if object.changed_fields(live).is_empty() => {}
-            Some(live) => changes
-                .extend(update(input, &mut found, key, object, live).map(|it| (key.clone(), it))),
+            Some(live) => changes.extend(
+                update(input, &mut found, key, object, live).map(|change| (key.clone(), change)),
+            ),
         }
     }
     (changes, found)
@@ -206,7 +206,7 @@ fn check_conflicts(
     key: &ObjectKey,
     conflicts: &[(String, String)],
 ) {
-    let consented = input.consents.contains(&key.to_string());
+    let consented = input.has_consent(key);
     let taken = field_managers::can_take_over(conflicts, consented);
     for (manager, field) in conflicts {
         found.conflicts.insert(FieldConflict {
@@ -253,7 +253,7 @@ fn defer_during_replacement(
     key: &ObjectKey,
     fields: &[FieldChange],
 ) -> bool {
-    let is_disruptive = fields.iter().any(|field| restarts_members(input, key, field))
+    let is_disruptive = any_restarts_members(input, key, fields)
         || recreation::is_required(key, fields)
             && expansion::size_change(key, fields) == SizeChange::Unchanged;
     let changes_replicas = fields.iter().any(|field| field.path == ".spec.replicas");

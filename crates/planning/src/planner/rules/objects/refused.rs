@@ -1,12 +1,14 @@
-//! Turns a dry-run rejection from the API server into a refusal with a fix.
+//! Refuses objects that the API server has rejected in a dry run, or would reject later.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{FIELD_MANAGER, Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::k8s::views::ServiceView;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::Connection;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::planner::findings::Findings;
@@ -48,7 +50,7 @@ fn port_conflict_help(input: &PlanInput<'_>, key: &ObjectKey) -> String {
     let wanted = input.desired.objects.get(key).and_then(|wanted| port(&wanted.manifest));
     let mut services = input.observed.of_kind(Kind::Service);
     let holder = services.find(|(other, live)| {
-        *other != key && live.as_service().ports().any(|it| it.node_port() == wanted)
+        *other != key && live.as_service().ports().any(|held| held.node_port() == wanted)
     });
     let cluster = holder.and_then(|(_, live)| live.label(LABEL_CLUSTER));
     match cluster.map(|cluster| input.stack.cluster_address(cluster)) {
@@ -71,7 +73,7 @@ fn foreign_field<'a>(
 ) -> Option<(&'a str, &'a str)> {
     let others = live.managers.iter().filter(|(manager, _)| *manager != FIELD_MANAGER);
     let mut fields =
-        others.flat_map(|(manager, fields)| fields.iter().map(move |it| (manager, it)));
+        others.flat_map(|(manager, fields)| fields.iter().map(move |field| (manager, field)));
     // Kubernetes capitalizes some field names (`spec.LoadBalancerSourceRanges`).
     let why = why.to_ascii_lowercase();
     let is_named = |field: &str| {
@@ -89,11 +91,35 @@ fn remove_field_help(key: &ObjectKey, manager: &str, field: &str) -> String {
         );
     }
     let pointer = field.replace('.', "/");
-    let namespace_flag = key.namespace.as_ref().map(|it| format!(" -n {it}")).unwrap_or_default();
+    let namespace_flag =
+        key.namespace.as_ref().map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
     let kind = key.kind.as_str().to_ascii_lowercase();
     format!(
         "{field} was set by `{manager}`, not by the stack. Remove the field with `kubectl{namespace_flag} patch {kind} {} \
          --type=json -p '[{{\"op\": \"remove\", \"path\": \"{pointer}\"}}]'`",
         key.name
     )
+}
+
+/// Kubernetes would reject a larger state only at the end of an apply, when the UIDs are known.
+const MAX_BYTES: usize = 1 << 20;
+/// The bytes that one PVC adds to the compressed state. A PVC needs less than other objects, because it has no digest.
+const BYTES_PER_CLAIM: usize = 35;
+const BYTES_PER_OBJECT: usize = 75;
+
+/// Refuses a stack whose estimated state exceeds the 1 MiB limit of a ConfigMap, except in the sandbox, which has no limit.
+pub fn check_state_size(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+    let pools = input.desired.clusters.values().flat_map(|cluster| &cluster.pools);
+    let claims: usize = pools.map(|pool| pool.addresses.len() * pool.claims.len()).sum();
+    let objects = input.desired.objects.len();
+    let fits = claims * BYTES_PER_CLAIM + objects * BYTES_PER_OBJECT <= MAX_BYTES;
+    if !fits && input.basis.connection != Connection::Sandbox {
+        let key = Inventory::key(&input.stack.namespace, &input.stack.name);
+        let reason = format!(
+            "the state for {objects} objects and {claims} PVCs would exceed the 1 MiB size limit of a ConfigMap"
+        );
+        found.block(key, Rule::Refused, reason, "declare some of the clusters in a separate stack");
+    }
+    found
 }

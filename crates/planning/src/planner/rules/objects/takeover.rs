@@ -1,4 +1,5 @@
-//! Checks that a foreign cluster is the one that the stack describes, and that its previous owner can be disarmed.
+//! Rules for a cluster that another tool created: it must be the one that the stack describes, and
+//! its previous owner must be disarmed.
 
 mod layout;
 
@@ -6,18 +7,17 @@ use std::collections::BTreeSet;
 
 use db_engine::drivers::driver;
 pub use layout::dry_run_key;
-use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::observed::foreign::owners::{
-    PreviousOwner, {self},
-};
-use tsinfra_model::observed::{DatabaseView, foreign};
+use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey, claim_templates};
+use tsinfra_model::observed::foreign::owners::PreviousOwner;
+use tsinfra_model::observed::foreign::{has_image_word, owners};
+use tsinfra_model::observed::{DatabaseView, LiveObject, foreign};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::{Cluster, Pool};
+use tsinfra_model::wording::summarize_names;
 
-use crate::planner::findings::Findings;
+use crate::model::cluster::ClusterModel;
+use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::refusal::RefusalDraft;
 
 const IMPORT_AGAIN: &str = "run `tsinfra import` again, and apply the stack before you change it";
 
@@ -27,16 +27,23 @@ pub fn check(input: &PlanInput<'_>, cluster: &Cluster, has_begun: bool) -> Findi
     let PlanInput { stack, observed, .. } = *input;
     let is_own = |pool: &&Pool| {
         let key = stack.stateful_set(&cluster.name, &pool.name);
-        observed.objects.get(&key).is_some_and(|it| {
-            !foreign::is_foreign_set(&stack.name, it)
-                && it.has_stack_labels(&stack.name, &stack.namespace, &key)
+        observed.objects.get(&key).is_some_and(|set| {
+            !foreign::is_foreign_set(&stack.name, set)
+                && set.has_stack_labels(&stack.name, &stack.namespace, &key)
         })
     };
-    for pool in cluster.pools.values().filter(|it| !is_own(it)) {
+    for pool in cluster.pools.values().filter(|pool| !is_own(pool)) {
         found.merge(check_database(input, cluster));
         found.merge(layout::check(input, cluster, pool, has_begun));
     }
     found
+}
+
+/// Refuses every operation except a full apply while a cluster awaits its takeover.
+pub fn refuse_other_operation(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
+    let reason = "the stack has not taken the cluster over yet";
+    let help = "first run `tsinfra apply STACK`, without --target or --exclude";
+    Findings::blocked(input.stack.cluster_address(&cluster.name), Rule::Import, reason, help)
 }
 
 fn check_owners(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
@@ -79,12 +86,8 @@ fn check_owners(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
             }
         };
         let consent = owner.address();
-        if input.consents.contains(&consent) {
-            found.used_consents.insert(consent);
-        } else {
-            let refusal = RefusalDraft::new(reason, format!("confirm with --consent {consent}"));
-            found.refuse(&address, Rule::Consent, refusal.with_consents([&consent]));
-        }
+        let refusal = RefusalDraft::new(reason, format!("confirm with --consent {consent}"));
+        found.require_consent(input, &consent, &address, Rule::Consent, refusal);
     }
     found
 }
@@ -109,7 +112,7 @@ fn check_database(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
             return found;
         }
     };
-    if let Some(id) = cluster.inherited.cluster_id.as_ref().filter(|it| **it != topology.cluster_id)
+    if let Some(id) = cluster.inherited.cluster_id.as_ref().filter(|id| **id != topology.cluster_id)
     {
         let reason = format!(
             "the database reports cluster ID {}, but the stack was imported from cluster {id}",
@@ -124,7 +127,7 @@ fn check_database(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
         );
     }
     if let Some(version) =
-        foreign::release(cluster.engine, topology).filter(|it| *it != cluster.version)
+        foreign::release(cluster.engine, topology).filter(|version| *version != cluster.version)
     {
         found.block(
             &address,
@@ -138,9 +141,11 @@ fn check_database(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
         .clusters
         .get(&cluster.name)
         .into_iter()
-        .flat_map(|it| &it.pools)
-        .flat_map(|it| &it.addresses);
-    if let Some(missing) = addresses.into_iter().find(|it| !topology.members.contains_key(*it)) {
+        .flat_map(|cluster| &cluster.pools)
+        .flat_map(|pool| &pool.addresses);
+    if let Some(missing) =
+        addresses.into_iter().find(|address| !topology.members.contains_key(*address))
+    {
         found.block(
             &address,
             Rule::Import,
@@ -156,7 +161,8 @@ pub fn check_recorded(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
     let (mut found, declared) = (Findings::default(), cluster.declared);
     for pool in declared.pools.values() {
         let recorded = input.stack.pool_names(declared, pool);
-        if declared.inherited_names(pool).as_ref() != Some(&*recorded).filter(|it| it.is_inherited)
+        if declared.inherited_names(pool).as_ref()
+            != Some(&*recorded).filter(|names| names.is_inherited)
         {
             let reason = "the `inherited` names differ from those of the existing cluster. Members would start without their data, or under a different address";
             found.block(
@@ -180,4 +186,36 @@ pub fn check_recorded(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
         ));
     }
     found
+}
+
+pub fn warn_second_cluster(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    if cluster.declared.restore.is_some() || cluster.pools.iter().any(|pool| pool.live.is_some()) {
+        return found;
+    }
+    let engine = cluster.declared.engine;
+    let sets = input.observed.of_kind(Kind::StatefulSet).filter(|(key, live)| {
+        live.label(LABEL_STACK).is_none()
+            && !live.is_terminating()
+            && !input.desired.objects.contains_key(key)
+            && runs_database(live, driver(engine).info().image_words)
+    });
+    let names: Vec<&str> = sets.map(|(key, _)| key.name.as_str()).collect();
+    if !names.is_empty() {
+        let warning = format!(
+            "Warning: {} already runs in this namespace, and no stack manages it (StatefulSet {}). This plan does not take it over: \
+             it creates {} as a second cluster, without that data. To take it over instead, run `tsinfra import`.",
+            engine.title(),
+            summarize_names(&names),
+            cluster.address
+        );
+        found.note_for(cluster.sets(), warning);
+    }
+    found
+}
+
+/// True if a StatefulSet has volumes, and an image whose repository path contains one of `words`.
+fn runs_database(set: &LiveObject, words: &[&str]) -> bool {
+    let mut images = set.as_set().template().containers().filter_map(|container| container.image());
+    !claim_templates(&set.value).is_empty() && images.any(|image| has_image_word(image, words))
 }

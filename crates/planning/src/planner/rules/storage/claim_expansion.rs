@@ -8,12 +8,12 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::stack::quantity::Quantity;
 
+use crate::model::pool::PoolModel;
 use crate::planner::facts::storage::expansion::{
     ClaimExpansion, {self},
 };
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
-use crate::planner::model::pool::PoolModel;
 use crate::planner::rules::storage::terminating_claims;
 
 /// Returns a change for each PVC to expand, refuses impossible expansions, and reports PVCs that are larger than declared.
@@ -36,6 +36,12 @@ pub fn compute(input: &PlanInput<'_>) -> (Changes, Findings) {
         }
     }
     (changes, found)
+}
+
+/// Refuses the requested expansion of one PVC if it is impossible.
+pub fn check_requested(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Findings {
+    let Some((why, help)) = cannot_expand(input, claim) else { return Findings::default() };
+    Findings::blocked(claim.key, Rule::Growth, why, help)
 }
 
 pub fn change(claim: &ClaimExpansion<'_>, reason: &str) -> Change {
@@ -64,8 +70,8 @@ fn report_oversized(input: &PlanInput<'_>, found: &mut Findings, pool: &PoolMode
         let ceiling = pool
             .declared
             .storage()
-            .find(|(it, _)| Some(*it) == content)
-            .and_then(|(_, it)| it.max_size);
+            .find(|(declared, _)| Some(*declared) == content)
+            .and_then(|(_, storage)| storage.max_size);
         ceiling.map_or(bytes(claim.to), Quantity::bytes)
     };
     for claim in
@@ -94,10 +100,7 @@ pub fn resize_fix(input: &PlanInput<'_>, set: &ObjectKey) -> &'static str {
 }
 
 /// Returns the reason and the fix if a PVC cannot be expanded.
-pub fn cannot_expand(
-    input: &PlanInput<'_>,
-    claim: &ClaimExpansion<'_>,
-) -> Option<(String, String)> {
+fn cannot_expand(input: &PlanInput<'_>, claim: &ClaimExpansion<'_>) -> Option<(String, String)> {
     let set = input.stack.names.set_of_claim(claim.key);
     let instead = set.map_or(FIX_NEW_POOL, |set| resize_fix(input, &set));
     let name = claim.live.as_claim().class_name().unwrap_or_default();

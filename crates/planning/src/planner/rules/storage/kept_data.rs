@@ -13,6 +13,8 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::wording::{count, summarize_names};
 
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::facts;
 use crate::planner::facts::membership::{deleted_members, orphans};
 use crate::planner::facts::objects::ownership;
@@ -20,8 +22,6 @@ use crate::planner::facts::storage::claims;
 use crate::planner::facts::storage::claims::KeepReason;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use crate::planner::rules::databases::fixed_settings::check_fixed_settings;
 use crate::planner::rules::databases::versions;
 
@@ -177,7 +177,8 @@ pub fn warn_dropped_clusters(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let is_empty =
         |pool: &PoolModel<'_>| pool.live.is_none() && claims::mounted(input, pool).next().is_none();
-    let Some(new) = input.model.clusters.iter().find(|it| it.pools.iter().all(is_empty)) else {
+    let Some(new) = input.model.clusters.iter().find(|cluster| cluster.pools.iter().all(is_empty))
+    else {
         return found;
     };
     let running: BTreeSet<&str> = ownership::owned(input)
@@ -186,7 +187,8 @@ pub fn warn_dropped_clusters(input: &PlanInput<'_>) -> Findings {
         .collect();
     let retained: BTreeSet<&str> = ownership::remaining_clusters(input).collect();
     let new = &new.address;
-    for old in retained.difference(&running).filter(|it| !input.desired.clusters.contains_key(**it))
+    for old in
+        retained.difference(&running).filter(|name| !input.desired.clusters.contains_key(**name))
     {
         let old = input.stack.cluster_address(old);
         found.note(format!(

@@ -1,19 +1,22 @@
 //! Detects PVCs left over from an earlier cluster or member, before a pod mounts them.
 
 use db_engine::cluster::Role;
-use tsinfra_model::k8s::object::{ANNOTATION_DATABASE, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK};
+use tsinfra_model::k8s::object::{
+    ANNOTATION_DATABASE, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK, ObjectKey,
+};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::summarize_names;
 
+use crate::desired::DesiredPool;
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::{deleted_members, members, missing_seed, orphans};
 use crate::planner::facts::storage::{claims, missing_volumes};
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
-use crate::planner::model::pool::PoolModel;
 use crate::planner::rules::membership::shape;
 use crate::planner::rules::storage::lost_claims;
 
@@ -32,8 +35,8 @@ fn check_foreign_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Pool
     for (key, claim) in claims::mounted(input, pool) {
         if claim.label(LABEL_STACK) != Some(&input.stack.name) {
             // The previous owner's leftover PVCs matter only to a scale-out.
-            let is_unused =
-                pool.live.is_some() && names::ordinal(key).is_some_and(|it| it >= pool.replicas());
+            let is_unused = pool.live.is_some()
+                && names::ordinal(key).is_some_and(|ordinal| ordinal >= pool.replicas());
             if is_unused && input.stack.names.is_inherited(&pool.stateful_set.name) {
                 continue;
             }
@@ -199,4 +202,23 @@ fn check_missing_seed_claim(
         ),
         format!("{restore_help}. Alternatively, delete all PVCs of the cluster if you do not need their data"),
     );
+}
+
+/// Refuses a member that was dropped from the database and still has its old data, which prevents it from rejoining.
+pub fn refuse_dropped_member(pool: &DesiredPool, pod: &ObjectKey, claim: &ObjectKey) -> Findings {
+    let mut found = Findings::default();
+    found.block(
+        pod,
+        Rule::StaleClaim,
+        format!(
+            "the pod is Ready, but this {} was dropped from the database. The member's old data on {} prevents it from \
+             rejoining",
+            pool.title, claim.name
+        ),
+        format!(
+            "if you do not need that data, delete {claim} and then {pod}. The pod then starts empty, as a new {}",
+            pool.title
+        ),
+    );
+    found
 }

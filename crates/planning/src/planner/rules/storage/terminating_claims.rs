@@ -4,10 +4,10 @@ use tsinfra_model::names;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::desired::DesiredPool;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::storage::claims;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
-use crate::planner::model::pool::PoolModel;
 
 /// Refuses to restart a pool that has a terminating PVC, because the restart would delete its data.
 pub fn refuse_restart(input: &PlanInput<'_>, pool: &DesiredPool) -> Findings {
@@ -48,7 +48,7 @@ pub fn warn_terminating(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
             ));
         }
         if let Some((volume, _)) =
-            claims::volume_of(input, claim).filter(|(_, it)| it.is_terminating())
+            claims::volume_of(input, claim).filter(|(_, volume)| volume.is_terminating())
         {
             let pod = input.stack.names.member_of_claim(key).unwrap_or_default();
             found.note(format!(

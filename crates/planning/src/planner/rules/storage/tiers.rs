@@ -7,14 +7,12 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::{Pool, Reclaim, Tier, TierKind};
 use tsinfra_model::wording::count;
 
-use crate::desired::storage::{
-    policy, {self},
-};
+use crate::desired::storage;
+use crate::desired::storage::policy;
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::facts::storage::free_volumes::tier_volumes::TierVolumes;
-use crate::planner::findings::{Changes, Findings};
+use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
 use crate::planner::rules::storage::released_volumes;
 
 /// Checks that each local tier has a volume without old data for every member.
@@ -37,8 +35,11 @@ fn check_free_volumes(input: &PlanInput<'_>, found: &mut Findings, tier: &Tier) 
         let refusal = shortage_refusal(&supply, input, tier);
         found.refuse(input.stack.tier_address(&tier.name), Rule::Volumes, refusal);
     } else if !supply.needed.is_empty() && !supply.is_new {
-        let sets: Vec<ObjectKey> =
-            supply.needed.iter().filter_map(|it| input.stack.names.set_of_claim(it)).collect();
+        let sets: Vec<ObjectKey> = supply
+            .needed
+            .iter()
+            .filter_map(|claim| input.stack.names.set_of_claim(claim))
+            .collect();
         found.note_for(&sets, describe_bindings(&supply, input, tier, &free));
     }
 }
@@ -111,11 +112,9 @@ pub fn check_classes(input: &PlanInput<'_>) -> Findings {
                     .set_of_claim(claim)
                     .is_some_and(|set| input.stack.names.is_inherited(&set.name))
             };
-            if input
-                .observed
-                .of_kind(Kind::PersistentVolumeClaim)
-                .any(|(key, it)| is_inherited(key) && it.as_claim().class_name() == Some(class))
-            {
+            if input.observed.of_kind(Kind::PersistentVolumeClaim).any(|(key, claim)| {
+                is_inherited(key) && claim.as_claim().class_name() == Some(class)
+            }) {
                 continue;
             }
             let help = "create the StorageClass, use a different one, or set `provisioner` instead of `class`";
@@ -154,20 +153,15 @@ fn shortage_refusal(supply: &TierVolumes<'_>, input: &PlanInput<'_>, tier: &Tier
         1 => "only 1 is available".to_owned(),
         free => format!("only {free} are available"),
     };
-    let (why, (help, consents)) = match supply.released.is_empty() {
-        true if !supply.on_down_nodes.is_empty() => {
-            let help = "recover the node, or add volumes to the tier".to_owned();
-            let why = format!("The node that hosts {} is down", join_keys(&supply.on_down_nodes));
-            (why, (help, Vec::new()))
-        }
-        true => {
-            let help = "add volumes to the tier".to_owned();
-            ("All other volumes in the tier are bound".to_owned(), (help, Vec::new()))
-        }
-        false => (
-            format!("Data from deleted PVCs remains on {}", join_keys(&supply.released)),
-            released_volumes::fix_with_consents(input, tier, &supply.released),
-        ),
+    let (why, (help, consents)) = if !supply.released.is_empty() {
+        let why = format!("Data from deleted PVCs remains on {}", join_keys(&supply.released));
+        (why, released_volumes::fix_with_consents(input, tier, &supply.released))
+    } else if !supply.on_down_nodes.is_empty() {
+        let why = format!("The node that hosts {} is down", join_keys(&supply.on_down_nodes));
+        (why, ("recover the node, or add volumes to the tier".to_owned(), Vec::new()))
+    } else {
+        let why = "All other volumes in the tier are bound".to_owned();
+        (why, ("add volumes to the tier".to_owned(), Vec::new()))
     };
     RefusalDraft::new(format!("{needed} a volume, but {free}. {why}"), help).with_consents(consents)
 }

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::drivers::driver;
-use db_engine::engine::host;
 use tsinfra_model::backup::catalog::BackupSummary;
 use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::backup::{cache, retention};
@@ -13,70 +11,23 @@ use tsinfra_model::stack::{BackupRequest, BackupSpec};
 use tsinfra_model::wording::{count, summarize_names};
 
 use super::chain::TaskChain;
-use crate::desired::DesiredCluster;
+use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::replication::unrepaired;
 use crate::planner::input::PlanInput;
-
-/// Returns the pods of the members that store data, or why they cannot all be used now.
-pub fn running_members(
-    input: &PlanInput<'_>,
-    cluster: &DesiredCluster,
-) -> Result<Vec<String>, String> {
-    let name = &cluster.database.cluster;
-    let topology =
-        input.observed.topology(name).ok_or("the database is not running, or does not respond")?;
-    let pools = cluster.pools.iter().filter(|pool| pool.role.stores_data());
-    let declared: BTreeSet<&String> = pools.flat_map(|pool| &pool.addresses).collect();
-    // The stack may have removed a member that still holds data.
-    let members = topology
-        .members
-        .iter()
-        .filter(|(address, it)| declared.contains(address) || it.regions > 0);
-    let members =
-        members.map(|(address, _)| topology.running(address).map(|_| host(address).to_owned()));
-    let members = members.collect::<Result<Vec<String>, _>>().map_err(|error| error.to_string())?;
-    if members.is_empty() { Err("no member stores data".to_owned()) } else { Ok(members) }
-}
-
-/// Like [`running_members`], and also requires that the cluster's data is complete and at rest.
-pub fn exporting_members(
-    input: &PlanInput<'_>,
-    cluster: &DesiredCluster,
-) -> Result<Vec<String>, String> {
-    let (name, members) = (&cluster.database.cluster, running_members(input, cluster)?);
-    let state = input.observed.inventory.as_ref().and_then(|it| it.clusters.get(name));
-    if state.is_some_and(|it| it.restoring.contains("")) {
-        return Err("the cluster's restore is not complete".to_owned());
-    }
-    let copies_files = driver(cluster.database.engine).info().replication.is_some();
-    input
-        .observed
-        .topology(name)
-        .and_then(|it| it.busy_reason())
-        .filter(|_| copies_files)
-        .map_or(Ok(members), Err)
-}
 
 /// Adds the steps of a backup, and returns the last one.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (backup, cluster): (&BackupSpec, &DesiredCluster),
+    backup: &BackupSpec,
+    cluster: &ClusterModel<'_>,
     members: Vec<String>,
     after: BTreeSet<StepId>,
 ) -> StepId {
-    let (address, suspect) = (
-        input.stack.cluster_address(&backup.cluster),
-        unrepaired(input.observed, &cluster.database),
-    );
-    let mut chain = TaskChain::open(
-        (input, plan),
-        (backup.address(), cluster),
-        (&backup.repository, true),
-        members,
-        after,
-    );
+    let (address, suspect) = (&cluster.address, unrepaired(input.observed, &cluster.database));
+    let mut chain = TaskChain::new(input, backup.address(), cluster, &backup.repository, after);
+    chain.open(plan, members, true);
     let survey = BackupTask::Survey { name: backup.name.clone() };
     chain.then(
         plan,
@@ -116,7 +67,7 @@ pub fn steps(
         ));
     }
     let omissions =
-        driver(cluster.database.engine).info().backups.map(|it| it.omissions()).unwrap_or_default();
+        cluster.engine.info().backups.map(|backups| backups.omissions()).unwrap_or_default();
     plan.findings.note(format!("Backups of {address} do not contain: {}.", omissions.join("; ")));
     chain.close(plan, Some(&backup.name))
 }
@@ -142,7 +93,8 @@ fn expire(
     chain.then_with_risk(
         plan,
         BackupTask::Expire { ids, keep: backup.keep },
-        (title, &because),
+        title,
+        &because,
         risk,
     );
 }

@@ -10,14 +10,15 @@ use tsinfra_model::wording::count;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::live_pools::LivePool;
 use crate::planner::input::PlanInput;
-use crate::planner::steps::teardown::remove::expect_same;
+use crate::planner::steps::teardown::remove::{expect_same, set_label};
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 /// Records a new replica count as a change. Returns the step, for the caller to complete and add.
 pub fn scale(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (pool, to): (&LivePool<'_>, u32),
+    pool: &LivePool<'_>,
+    to: u32,
     because: &str,
     after: BTreeSet<StepId>,
 ) -> Step {
@@ -42,7 +43,8 @@ pub fn scale(
 /// Adds the step that marks a pool as stopped with `replicas` members, or removes the mark. `None` if the mark is already correct.
 pub fn mark(
     plan: &mut PlanDraft,
-    (pool, replicas): (&LivePool<'_>, Option<u32>),
+    pool: &LivePool<'_>,
+    replicas: Option<u32>,
     after: &BTreeSet<StepId>,
 ) -> Option<StepId> {
     if pool.live.stopped_replicas() == replicas {
@@ -52,9 +54,8 @@ pub fn mark(
         Some(replicas) => format!("label {} with {LABEL_STOPPED}={replicas}", pool.key),
         None => format!("remove label {LABEL_STOPPED} from {}", pool.key),
     };
-    let labels = [(LABEL_STOPPED.to_owned(), replicas.map(|it| it.to_string()))].into();
-    let action =
-        Action::Relabel { object: pool.key.clone(), uid: pool.live.uid().to_owned(), labels };
+    let value = replicas.map(|replicas| replicas.to_string());
+    let action = set_label(pool.key, pool.live, LABEL_STOPPED, value.as_deref());
     let because = "the label records that the pool is stopped, and how many members it has";
     let step = Step::immediate(action, title, because, after.clone(), API_TIMEOUT_SECONDS);
     Some(plan.add_step(StepName::Relabel(pool.key), step))

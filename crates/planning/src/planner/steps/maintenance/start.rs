@@ -10,10 +10,10 @@ use tsinfra_model::plan::step::{MemberFilter, Step, StepId, StepName, Until};
 use tsinfra_model::wording::{count, summarize_names};
 
 use super::resize;
+use crate::model::cluster::ClusterModel;
 use crate::planner::draft::{PlanDraft, ready_id};
 use crate::planner::facts::membership::live_pools::{LivePool, is_on_down_node};
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
 use crate::planner::rules::maintenance::shutdown;
 use crate::planner::steps::databases::unblock_database;
 use crate::planner::steps::waits;
@@ -24,17 +24,17 @@ const BECAUSE: &str = "you requested a start";
 pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a ClusterModel<'a>) {
     let (pools, address) = (LivePool::all(input, cluster), &cluster.address);
     let is_marked = input.observed.shutdown(&input.stack.name, cluster.name).is_some();
-    if !is_marked && unblock_database::for_cluster(input, plan, cluster.name, cluster) {
+    if !is_marked && unblock_database::for_cluster(input, plan, cluster) {
         return;
     }
     let mut after = BTreeSet::new();
     for is_control in [true, false] {
         let stage = pools.iter().filter(|pool| pool.is_control == is_control && is_marked);
         let started: Vec<StepId> =
-            stage.filter_map(|it| start_pool(input, plan, it, &after)).collect();
+            stage.filter_map(|pool| start_pool(input, plan, pool, &after)).collect();
         after.extend(started);
     }
-    let marks = pools.iter().filter_map(|pool| resize::mark(plan, (pool, None), &after));
+    let marks = pools.iter().filter_map(|pool| resize::mark(plan, pool, None, &after));
     after.extend(marks.collect::<Vec<StepId>>());
     // Control members cannot be queried without the others.
     if pools.iter().all(|pool| pool.is_control) {
@@ -43,8 +43,10 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
         );
         return plan.conclusions.push(text);
     }
-    let members = pools.iter().flat_map(|pool| pool.members.iter().map(move |it| (pool, it)));
-    let (lost, awaited): (Vec<_>, Vec<_>) = members.partition(|(_, it)| is_on_down_node(input, it));
+    let members =
+        pools.iter().flat_map(|pool| pool.members.iter().map(move |member| (pool, member)));
+    let (lost, awaited): (Vec<_>, Vec<_>) =
+        members.partition(|(_, member)| is_on_down_node(input, member));
     if is_marked || awaited.iter().any(|(pool, member)| !pool.serves(input, member)) {
         let addresses = awaited.iter().map(|(pool, member)| pool.address(input, member)).collect();
         let title = format!(
@@ -54,7 +56,7 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
         );
         let because = "a pod can be ready before its member serves";
         let until = waits::until_serving(input, cluster.name, addresses);
-        let timeout = pools.iter().map(|it| start_seconds(input, it)).max().unwrap_or(0);
+        let timeout = pools.iter().map(|pool| start_seconds(input, pool)).max().unwrap_or(0);
         let step = Step::waiting(title, because, after, until, timeout + JOIN_TIMEOUT_SECONDS);
         plan.add_step(StepName::Join(cluster.name, "*", MemberFilter::All), step);
     }
@@ -79,13 +81,14 @@ fn start_pool(
     after: &BTreeSet<StepId>,
 ) -> Option<StepId> {
     let serving = pool.members.iter().filter(|member| member.is_serving()).count();
-    let is_awaited = pool.is_control && !pool.members.iter().any(|it| is_on_down_node(input, it));
+    let is_awaited =
+        pool.is_control && !pool.members.iter().any(|member| is_on_down_node(input, member));
     let ready = Until::RolledOut { object: pool.key.clone(), replicas: pool.size() };
     let timeout_seconds = start_seconds(input, pool);
     if pool.replicas == 0 {
         plan.findings.merge(shutdown::check_start(input, pool));
         let after = after.iter().cloned().chain(wait_for_old_pods(input, plan, pool)).collect();
-        let step = resize::scale(input, plan, (pool, pool.size()), BECAUSE, after);
+        let step = resize::scale(input, plan, pool, pool.size(), BECAUSE, after);
         let step = if is_awaited { Step { until: ready, timeout_seconds, ..step } } else { step };
         return Some(plan.add_step(StepName::Scale(pool.key), step));
     }
@@ -118,5 +121,5 @@ fn wait_for_old_pods(
 
 /// The time that a pool's members may take to become ready. They start in parallel.
 fn start_seconds(input: &PlanInput<'_>, pool: &LivePool<'_>) -> u64 {
-    input.model.pool(pool.key).map_or(STOP_TIMEOUT_SECONDS_MIN, |it| it.ready_within_seconds)
+    input.model.pool(pool.key).map_or(STOP_TIMEOUT_SECONDS_MIN, |model| model.ready_within_seconds)
 }

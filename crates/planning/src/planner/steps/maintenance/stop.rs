@@ -4,19 +4,18 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
-use db_engine::database_change::DatabaseCondition;
 use tsinfra_model::observed::Member;
 use tsinfra_model::plan::step::{Risk, Step, StepId, StepName, Until};
 
 use super::resize;
+use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::membership::durations::stop_seconds;
 use crate::planner::facts::membership::live_pools::{LivePool, is_on_down_node};
 use crate::planner::input::PlanInput;
-use crate::planner::model::cluster::ClusterModel;
 use crate::planner::rules::maintenance::{shutdown, stopped_clusters};
 use crate::planner::rules::membership::failed_members;
-use crate::planner::timeouts::IDLE_TIMEOUT_SECONDS;
+use crate::planner::steps::waits;
 
 const BECAUSE: &str = "you requested a stop";
 
@@ -33,18 +32,18 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
         ));
         // Once a pool with data or voters has stopped, no replica can catch up any further.
         let is_compute = |pool: &LivePool<'_>| {
-            input.model.pool(pool.key).is_some_and(|it| it.role == Role::Compute)
+            input.model.pool(pool.key).is_some_and(|model| model.role == Role::Compute)
         };
         if pools.iter().all(|pool| pool.replicas > 0 || is_compute(pool)) {
             after.extend(wait_for_replicas(input, plan, cluster, &pools));
         }
     }
-    let marks = running().filter_map(|it| resize::mark(plan, (it, Some(it.replicas)), &after));
+    let marks = running().filter_map(|pool| resize::mark(plan, pool, Some(pool.replicas), &after));
     after.extend(marks.collect::<Vec<StepId>>());
     for is_control in [false, true] {
         let pools = pools.iter().filter(|pool| pool.is_control == is_control);
         let stopped: Vec<StepId> =
-            pools.flat_map(|it| stop_pool(input, plan, it, &after)).collect();
+            pools.flat_map(|pool| stop_pool(input, plan, pool, &after)).collect();
         after = if stopped.is_empty() { after } else { stopped.into_iter().collect() };
     }
     plan.conclusions.push(match input.observed.shutdown(&input.stack.name, cluster.name) {
@@ -64,12 +63,8 @@ fn wait_for_replicas(
         plan.findings.merge(shutdown::require_consent(input, cluster, &why));
         return None;
     }
-    let name = cluster.address.name();
-    let title =
-        format!("wait for cluster `{name}` to finish pending operations and sync its replicas");
     let because = "every replica must have all rows before the members stop";
-    let until = Until::Database { cluster: cluster.name.to_owned(), fact: DatabaseCondition::Idle };
-    let step = Step::waiting(title, because, BTreeSet::new(), until, IDLE_TIMEOUT_SECONDS);
+    let step = waits::sync_step(cluster, because, BTreeSet::new());
     Some(plan.add_idle_wait(cluster.name, "stop", step))
 }
 
@@ -82,7 +77,7 @@ fn stop_pool(
 ) -> BTreeSet<StepId> {
     let pods = pool.members.iter().filter(|member| member.pod.is_some());
     let (stuck, mut awaited): (Vec<&Member<'_>>, Vec<_>) =
-        pods.partition(|it| is_on_down_node(input, it));
+        pods.partition(|member| is_on_down_node(input, member));
     let (object, timeout_seconds) = (pool.key.clone(), stop_seconds(pool.live));
     let mut last = BTreeSet::new();
     if pool.replicas > 0 {
@@ -92,7 +87,7 @@ fn stop_pool(
         } else {
             Until::ControllerSynced { object }
         };
-        let step = resize::scale(input, plan, (pool, 0), BECAUSE, after.clone());
+        let step = resize::scale(input, plan, pool, 0, BECAUSE, after.clone());
         let step = Step { until, timeout_seconds, risk: Risk::Stops, ..step };
         last.insert(plan.add_step(StepName::Shrink(pool.key, 0), step));
     }

@@ -2,18 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::drivers::driver;
 use tsinfra_model::inventory::InventoryItem;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::actions::labels::{OWNERSHIP_LABELS, Relabeling, is_tsinfra_label};
 use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::{Address, ObjectOwner, ObjectOwners, Selection};
-use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::stack::addresses::ResourceAddress;
 
-use crate::desired::{labels, unattended};
+use crate::desired::labels;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::objects::{ownership, parts};
 use crate::planner::input::PlanInput;
@@ -44,15 +42,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     let mut released: BTreeSet<&ObjectKey> = BTreeSet::new();
     let is_eject = matches!(input.operation, Operation::Eject { .. });
     let because = if is_eject { "the stack is ejected" } else { "the stack no longer declares it" };
-    let cron_job = unattended::cron_job_key(&input.stack.namespace, &input.stack.name);
-    if is_eject && input.observed.objects.contains_key(&cron_job) {
-        let reason = "the CronJob would keep running tsinfra after the eject";
-        plan.findings.block(
-            cron_job,
-            Rule::Declared,
-            reason,
-            "remove `[unattended]` from the stack, and run `tsinfra apply STACK` first",
-        );
+    if is_eject {
+        plan.findings.merge(adoption::check_eject(input));
     }
     for (key, live) in ownership::releasable(input) {
         if !selection.selects(key, &parts)
@@ -62,22 +53,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         }
         if let Some(address) = declared_address(input, &parts, key, selection).filter(|_| !is_eject)
         {
-            plan.findings.block(
-                address,
-                Rule::Declared,
-                "the stack still declares this resource, so the next apply would need to manage it again",
-                "remove the resource from the stack first",
-            );
+            plan.findings.merge(adoption::refuse_declared(&address));
             continue;
         }
-        let change = Change {
-            operation: ChangeOperation::Forget,
-            reason: because.to_owned(),
-            summary: String::new(),
-            fields: Vec::new(),
-        };
-        plan.changes.insert(key.clone(), change);
-        relabel(plan, (key, live), ("stop managing", because), label_removals(live, is_eject));
+        plan.record(key, ChangeOperation::Forget, because, String::new());
+        relabel(plan, key, live, "stop managing", because, label_removals(live, is_eject));
         let item = InventoryItem {
             uid: live.uid().to_owned(),
             released: true,
@@ -113,7 +93,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
 }
 
 /// The address under which the stack declares an object, preferring the address that the user selected.
-pub fn declared_address(
+fn declared_address(
     input: &PlanInput<'_>,
     parts: &ObjectOwners,
     key: &ObjectKey,
@@ -138,12 +118,12 @@ fn label_removals(live: &LiveObject, is_eject: bool) -> Relabeling {
 
 /// Lists the work that passes to the user with each running cluster.
 fn warn_ejected(input: &PlanInput<'_>, plan: &mut PlanDraft, released: &BTreeSet<&ObjectKey>) {
-    for (name, cluster) in &input.desired.clusters {
+    for cluster in &input.model.clusters {
         if !cluster.pools.iter().any(|pool| released.contains(&pool.stateful_set)) {
             continue;
         }
-        let (address, database) = (input.stack.cluster_address(name), &cluster.database);
-        if driver(database.engine).info().cluster_id_variable.is_some() {
+        let (address, database) = (&cluster.address, &cluster.database);
+        if cluster.engine.info().cluster_id_variable.is_some() {
             plan.findings.note(format!(
                 "Warning: the pods of {address} read the cluster ID from the state, which this plan deletes. Without the ID, a \
                  first member that loses its volume during a full outage bootstraps a second cluster. The manifests contain \
@@ -156,7 +136,7 @@ fn warn_ejected(input: &PlanInput<'_>, plan: &mut PlanDraft, released: &BTreeSet
                  renewal. Expired certificates cause downtime."
             ));
         }
-        if let Some(why) = input.observed.topology(name).and_then(|it| it.busy_reason()) {
+        if let Some(why) = cluster.topology.and_then(|topology| topology.busy_reason()) {
             plan.findings.note(format!("Warning: {address} has an unfinished operation, which tsinfra will not complete: {why}."));
         }
     }

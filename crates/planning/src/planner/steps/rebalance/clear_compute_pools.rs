@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::drivers::driver;
 use db_engine::engine::host;
 use db_engine::placement::evacuate::evacuate_with_widest_separation;
 use db_engine::placement::fill::PlacementGoal;
 
-use crate::desired::{DesiredCluster, DesiredPool};
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::shares::PlannedMoves;
 use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE};
@@ -19,12 +19,12 @@ use crate::planner::steps::rebalance::move_regions::runnable_moves;
 pub fn plan_moves(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Option<PlannedMoves> {
-    let pools: Vec<&DesiredPool> =
-        cluster.pools.iter().filter(|it| !it.role.stores_data()).collect();
+    let pools: Vec<&PoolModel<'_>> =
+        cluster.pools.iter().filter(|pool| !pool.role.stores_data()).collect();
     let layout = regions.layout();
     let mut holding = BTreeSet::new();
     for index in layout.all_holders() {
@@ -33,10 +33,10 @@ pub fn plan_moves(
             holding.insert(host(address));
         }
     }
-    if holding.is_empty() || !driver(cluster.database.engine).info().can_move_groups {
+    if holding.is_empty() || !cluster.engine.info().can_move_groups {
         return None;
     }
-    let Ok((outcome, apart)) = evacuate_with_widest_separation(&layout, TOLERANCE) else {
+    let Ok((outcome, separation)) = evacuate_with_widest_separation(&layout, TOLERANCE) else {
         plan.findings.note_for(
             pools.iter().map(|pool| &pool.stateful_set),
             format!(
@@ -47,12 +47,9 @@ pub fn plan_moves(
         return None;
     };
     let note_prefix = format!("Data cannot be moved off compute members ({}) yet", names(&holding));
-    let filling = PlannedMoves {
-        layout,
-        goal: PlacementGoal { separation: apart, tolerance: TOLERANCE },
-        outcome,
-    };
-    runnable_moves(input, plan, (name, cluster), (regions, departing), (filling, &note_prefix))
+    let planned =
+        PlannedMoves { layout, goal: PlacementGoal { separation, tolerance: TOLERANCE }, outcome };
+    runnable_moves(input, plan, cluster, regions, departing, planned, &note_prefix)
 }
 
 fn names(members: &BTreeSet<&str>) -> String {

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::ScaleOut;
 use db_engine::database_change::DatabaseCondition;
-use db_engine::drivers::driver;
 use db_engine::engine::{GroupMove, Topology, host};
 use db_engine::placement::fill::{PlacementOutcome, fill};
 use db_engine::placement::layout::{Layout, MoveRole};
+use db_engine::placement::rounds::space_dependencies;
 use db_engine::placement::separation::Separation;
 use db_engine::placement::separation_loss::{FailureDomain, SeparationLoss};
 use tsinfra_model::k8s::object::ObjectKey;
@@ -16,7 +16,8 @@ use tsinfra_model::plan::region_impact::{MoveSummary, RegionMove};
 use tsinfra_model::plan::step::{Expect, Risk, Step, StepId, StepName, Until};
 use tsinfra_model::wording::bytes as size;
 
-use crate::desired::{DesiredCluster, DesiredPool};
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::shares::{
     PlannedMoves, {self},
@@ -39,17 +40,17 @@ const IMBALANCE_MIN_BYTES: u64 = 64 << 20;
 pub fn plan_moves(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     regions: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Option<PlannedMoves> {
     let joining = regions.joining;
-    let topology = input.observed.topology(name)?;
-    let declared = input.stack.clusters.get(name)?;
-    let filled = shares::members_of(declared, cluster, |choice| choice != ScaleOut::None);
-    let engine = driver(declared.engine);
-    let can_move =
-        engine.check_scale_out(ScaleOut::Migrate, &declared.settings, Some(topology)).is_ok();
+    let topology = cluster.topology?;
+    let filled = shares::members_of(cluster.declared, cluster, |choice| choice != ScaleOut::None);
+    let engine = cluster.engine;
+    let can_move = engine
+        .check_scale_out(ScaleOut::Migrate, &cluster.declared.settings, Some(topology))
+        .is_ok();
     if filled.is_empty() || !can_move || plan.replaces.is_some() {
         return None;
     }
@@ -78,11 +79,11 @@ pub fn plan_moves(
         return None;
     }
     let colocations = SeparationLoss::from_moves(&layout, &outcome.moves);
-    let mut filling = PlannedMoves { layout, goal: wanted, outcome };
+    let mut planned = PlannedMoves { layout, goal: wanted, outcome };
     // Balance is no reason to give up separation, with or without consent.
-    filling.drop_groups(&colocations);
+    planned.drop_groups(&colocations);
     let note_prefix = "Data cannot be rebalanced yet";
-    runnable_moves(input, plan, (name, cluster), (regions, departing), (filling, note_prefix))
+    runnable_moves(input, plan, cluster, regions, departing, planned, note_prefix)
 }
 
 /// Returns the replica moves that the database can run now, and adds waits for starting members. If no move can run, adds a note
@@ -90,24 +91,26 @@ pub fn plan_moves(
 pub fn runnable_moves(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-    (regions, departing): (&RegionContext<'_>, &BTreeSet<u32>),
-    (mut filling, note_prefix): (PlannedMoves, &str),
+    cluster: &ClusterModel<'_>,
+    regions: &RegionContext<'_>,
+    departing: &BTreeSet<u32>,
+    mut planned: PlannedMoves,
+    note_prefix: &str,
 ) -> Option<PlannedMoves> {
-    let topology = input.observed.topology(name)?;
-    filling
+    let topology = cluster.topology?;
+    planned
         .outcome
         .moves
         .retain(|replica_move| is_group_stable(topology, regions, replica_move.group));
-    if filling.outcome.moves.is_empty() {
+    if planned.outcome.moves.is_empty() {
         return None;
     }
     // A move from an interrupted apply will finish, and the layout already includes it.
     let mut expected = topology.clone();
-    expected.busy.retain(|change| !driver(cluster.database.engine).is_group_move(change));
-    let storing = || cluster.pools.iter().filter(|pool| pool.role.stores_data());
+    expected.busy.retain(|change| !cluster.engine.is_group_move(change));
+    let storing = || cluster.storage_pools();
     let note_text = if departing.is_empty() {
-        move_blocker(plan, (name, &expected), regions, (&filling.layout, &filling.outcome))
+        move_blocker(plan, cluster.name, &expected, regions, &planned.layout, &planned.outcome)
             .map(|why| format!("{note_prefix}: {why}."))
     } else {
         Some(
@@ -122,7 +125,7 @@ pub fn runnable_moves(
     // Members from an earlier apply may still be starting.
     for pool in storing().filter(|pool| !members::is_rolled_out(input, pool)) {
         let because = "a pod can be ready before it has joined the database";
-        waits::ensure_pool_wait(input, plan, name, pool, because);
+        waits::ensure_pool_wait(input, plan, pool, because);
     }
     let cause = ColocationCause::for_moves(regions.locations);
     if let ColocationCause::Unscheduled(pods) = &cause {
@@ -133,14 +136,14 @@ pub fn runnable_moves(
         plan.findings.note_for(storing().map(|pool| &pool.stateful_set), note);
         return None;
     }
-    let colocations = filling.closer(regions.locations);
+    let colocations = planned.separation_losses(regions.locations);
     let (is_allowed, found) =
-        Colocation::new(name, &colocations, cause).allows(input, "Some moves are skipped");
+        Colocation::new(cluster, &colocations, cause).allows(input, "Some moves are skipped");
     plan.findings.merge(found);
     if !is_allowed {
-        filling.drop_groups(&colocations);
+        planned.drop_groups(&colocations);
     }
-    (!filling.outcome.moves.is_empty()).then_some(filling)
+    (!planned.outcome.moves.is_empty()).then_some(planned)
 }
 
 /// True if a region group has a leader and no running move, so that the locations of its replicas are known.
@@ -149,26 +152,43 @@ pub fn is_group_stable(topology: &Topology, regions: &RegionContext<'_>, group: 
     topology.groups.is_empty() || id.is_none_or(|id| topology.groups.contains_key(id))
 }
 
-/// Returns why replica moves are blocked: the database cannot run them now, or they would be invalid by the time they run.
+/// Why the database cannot run replica moves now, or why they would be invalid when they run.
+#[derive(Debug, thiserror::Error)]
+pub enum MoveBlocker {
+    #[error(
+        "the database is still running `{operation}`. Plan again after that operation finishes"
+    )]
+    Busy { operation: String },
+    #[error("{pod} is {status}. Plan again after the member has recovered")]
+    MemberDown { pod: String, status: String },
+    #[error("the replica count of database `{database}` must change first")]
+    ReplicaCount { database: String },
+    #[error(
+        "{pod} would hold {count} replicas, which exceeds its limit of {limit}. Raise the limit, \
+         or plan again after all members have joined"
+    )]
+    OverLimit { pod: String, count: u64, limit: u64 },
+}
+
 pub fn move_blocker(
     plan: &PlanDraft,
-    (name, topology): (&str, &Topology),
+    name: &str,
+    topology: &Topology,
     regions: &RegionContext<'_>,
-    (layout, outcome): (&Layout, &PlacementOutcome),
-) -> Option<String> {
+    layout: &Layout,
+    outcome: &PlacementOutcome,
+) -> Option<MoveBlocker> {
     if let Some(change) = topology.busy.first() {
-        return Some(format!(
-            "the database is still running `{change}`. Plan again after that operation finishes"
-        ));
+        return Some(MoveBlocker::Busy { operation: change.clone() });
     }
     let replica_map = regions.replica_map;
     let mut members = replica_map.members.iter().zip(layout.members());
-    if let Some((address, _)) = members.find(|(_, it)| it.move_role == MoveRole::Frozen) {
+    if let Some((address, _)) = members.find(|(_, member)| member.move_role == MoveRole::Frozen) {
         let status = topology.members.get(address).map_or("down", |member| &member.status);
-        return Some(format!(
-            "{} is {status}. Plan again after the member has recovered",
-            host(address)
-        ));
+        return Some(MoveBlocker::MemberDown {
+            pod: host(address).to_owned(),
+            status: status.to_owned(),
+        });
     }
     let altered = plan.steps.about([name]).into_iter().find_map(|(_, step)| match &step.until {
         Until::Database {
@@ -181,7 +201,7 @@ pub fn move_blocker(
         _ => None,
     });
     if let Some(database) = altered {
-        return Some(format!("the replica count of database `{database}` must change first"));
+        return Some(MoveBlocker::ReplicaCount { database: database.clone() });
     }
     // Assume that a new member has the lowest limit of the others, until it joins and reports its own.
     let limit = |address: &String| topology.members.get(address)?.regions_max;
@@ -195,11 +215,7 @@ pub fn move_blocker(
     counts.into_iter().find_map(|(index, count)| {
         let address = regions.address(index)?;
         let limit = limit(address).or(default_limit).filter(|limit| count > *limit)?;
-        Some(format!(
-            "{} would hold {count} replicas, which exceeds its limit of {limit}. Raise the limit, or plan again after \
-             all members have joined",
-            host(address)
-        ))
+        Some(MoveBlocker::OverLimit { pod: host(address).to_owned(), count, limit })
     })
 }
 
@@ -208,89 +224,103 @@ pub fn move_blocker(
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-    (regions, filling): (&RegionContext<'_>, &PlannedMoves),
+    cluster: &ClusterModel<'_>,
+    regions: &RegionContext<'_>,
+    planned: &PlannedMoves,
     moving: &MoveSummary,
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
-    let Some(declared) = input.stack.clusters.get(name) else { return after };
-    let (layout, all) = (&filling.layout, &filling.outcome.moves);
-    let mut queues = MoveQueues::new(after, driver(declared.engine).info().max_concurrent_moves);
-    let round = |indexes: &Vec<usize>| indexes.iter().map(|it| moving.moves[*it].round).min();
-    let is_checked = |domain| !input.consents.contains(&consent_address(input.stack, name, domain));
+    let (layout, all) = (&planned.layout, &planned.outcome.moves);
+    let mut queues = MoveQueues::new(after, cluster.engine.info().max_concurrent_moves);
+    let needs_space = space_dependencies(layout, all, |index| moving.moves[index].round);
+    let is_checked =
+        |domain| !input.has_consent(consent_address(input.stack, cluster.name, domain));
     let nodes = is_checked(FailureDomain::Host);
     let zones = is_checked(FailureDomain::Zone) && Separation::widest(layout) == Separation::Zones;
-    let mut groups = filling.by_group();
-    groups.sort_by_key(round);
-    for indexes in groups {
-        let group = all[indexes[0]].group;
+    // The holders and the last step of each group so far, and the last step of each move.
+    let mut holders: BTreeMap<u32, BTreeSet<String>> = BTreeMap::new();
+    let mut group_ends: BTreeMap<u32, StepId> = BTreeMap::new();
+    let mut move_ends: BTreeMap<usize, StepId> = BTreeMap::new();
+    for index in step_order(planned, moving, &needs_space) {
+        let group = all[index].group;
         let database = &regions.replica_map.databases[layout.group(group).database as usize];
-        let holders = layout.holders(group).iter();
-        let mut now: BTreeSet<String> =
-            holders.filter_map(|it| regions.address(*it).cloned()).collect();
-        let mut previous = None;
-        for index in indexes {
-            let (replica_move, RegionMove { from, to, because, .. }) =
-                (all[index], &moving.moves[index]);
-            let Some((source, target)) =
-                regions.address(replica_move.from).zip(regions.address(replica_move.to))
-            else {
-                return queues.last();
-            };
-            let has_target = |pool: &&DesiredPool| pool.addresses.contains(target);
-            let Some(pool) = cluster.pools.iter().find(has_target) else { return queues.last() };
-            let then = now.iter().filter(|it| *it != source).chain([target]).cloned().collect();
-            let group = regions.replica_map.groups[group as usize];
-            let version = versions::release(input, declared);
-            let moved = GroupMove { group, database, version, from: &now, to: &then };
-            let holds = if regions.replica_map.has_sizes {
-                format!(" ({})", size(replica_move.bytes))
-            } else {
-                String::new()
-            };
-            for mut change in driver(declared.engine).move_group(&moved, because) {
-                change.title = format!("{}{holds} of {database} from {from} to {to}", change.title);
-                let mut change_name = change.name.clone();
-                if plan.steps.contains(&StepName::Execute(name, &change_name).into()) {
-                    change_name = format!("{change_name}/{}", host(target));
-                }
-                let busy = [source, target];
-                let after = queues.dependencies(&busy);
-                let step = change_database::step(input, cluster, (name, pool), change, after);
-                let Some(step) = step else { return queues.last() };
-                let timeout_seconds = move_seconds(input, name, replica_move.bytes);
-                let mut step = Step { timeout_seconds, risk: Risk::Moves, ..step };
-                if queues.concurrency.is_some() {
-                    let (object, cluster) = (pool.stateful_set.clone(), name.to_owned());
-                    step.expects = vec![Expect::OnlyMoves { object, cluster }];
-                }
-                let storing = cluster.pools.iter().filter(|pool| pool.role.stores_data());
-                step.expects.extend(
-                    storing.map(|pool| Expect::Ready { object: pool.stateful_set.clone() }),
-                );
-                let pod = |address: &String| members::pod_at(pool, address);
-                let others: Vec<ObjectKey> =
-                    now.iter().filter(|it| *it != source).map(pod).collect();
-                if !others.is_empty() && (nodes || zones) {
-                    let (object, from) = (pod(target), pod(source));
-                    step.expects.push(Expect::ReplicasSeparated {
-                        object,
-                        from,
-                        others,
-                        nodes,
-                        zones,
-                    });
-                }
-                // A region group takes one change at a time.
-                step.after.extend(previous);
-                let id = plan.add_statement(name, &change_name, step);
-                queues.push(&busy, &id);
-                previous = Some(id);
+        let now = holders.entry(group).or_insert_with(|| {
+            let members = layout.holders(group).iter();
+            members.filter_map(|member| regions.address(*member).cloned()).collect()
+        });
+        let (replica_move, RegionMove { from, to, because, .. }) =
+            (all[index], &moving.moves[index]);
+        let Some((source, target)) =
+            regions.address(replica_move.from).zip(regions.address(replica_move.to))
+        else {
+            return queues.last();
+        };
+        let has_target = |pool: &&PoolModel<'_>| pool.addresses.contains(target);
+        let Some(pool) = cluster.pools.iter().find(has_target) else { return queues.last() };
+        let then = now.iter().filter(|holder| *holder != source).chain([target]).cloned().collect();
+        let group = regions.replica_map.groups[group as usize];
+        let version = versions::release(input, cluster.declared);
+        let moved = GroupMove { group, database, version, from: now, to: &then };
+        let holds = if regions.replica_map.has_sizes {
+            format!(" ({})", size(replica_move.bytes))
+        } else {
+            String::new()
+        };
+        for mut change in cluster.engine.move_group(&moved, because) {
+            change.title = format!("{}{holds} of {database} from {from} to {to}", change.title);
+            let mut change_name = change.name.clone();
+            if plan.steps.contains(&StepName::Execute(cluster.name, &change_name).into()) {
+                change_name = format!("{change_name}/{}", host(target));
             }
-            now = then;
+            let busy = [source, target];
+            let after = queues.dependencies(&busy);
+            let step = change_database::step(input, cluster, pool, change, after);
+            let Some(step) = step else { return queues.last() };
+            let timeout_seconds = move_seconds(input, cluster.name, replica_move.bytes);
+            let mut step = Step { timeout_seconds, risk: Risk::Moves, ..step };
+            if queues.concurrency.is_some() {
+                let (object, cluster) = (pool.stateful_set.clone(), cluster.name.to_owned());
+                step.expects = vec![Expect::OnlyMoves { object, cluster }];
+            }
+            let storing = cluster.storage_pools();
+            step.expects
+                .extend(storing.map(|pool| Expect::Ready { object: pool.stateful_set.clone() }));
+            let pod = |address: &String| members::pod_at(pool, address);
+            let others: Vec<ObjectKey> =
+                now.iter().filter(|holder| *holder != source).map(pod).collect();
+            if !others.is_empty() && (nodes || zones) {
+                let (object, from) = (pod(target), pod(source));
+                step.expects.push(Expect::ReplicasSeparated { object, from, others, nodes, zones });
+            }
+            // A region group takes one change at a time.
+            step.after.extend(group_ends.get(&replica_move.group).cloned());
+            step.after
+                .extend(needs_space[index].iter().filter_map(|send| move_ends.get(send).cloned()));
+            let id = plan.add_statement(cluster.name, &change_name, step);
+            queues.push(&busy, &id);
+            group_ends.insert(replica_move.group, id.clone());
+            move_ends.insert(index, id);
         }
+        *now = then;
     }
     queues.last()
+}
+
+/// Returns the indexes of the moves, group by group. If a move needs the space that another move
+/// frees, the order follows the rounds instead.
+fn step_order(
+    planned: &PlannedMoves,
+    moving: &MoveSummary,
+    needs_space: &[Vec<usize>],
+) -> Vec<usize> {
+    let round = |index: &usize| moving.moves[*index].round;
+    let mut groups = planned.by_group();
+    groups.sort_by_key(|indexes| indexes.iter().map(round).min());
+    let mut order = groups.concat();
+    if needs_space.iter().any(|sends| !sends.is_empty()) {
+        order.sort_by_key(round);
+    }
+    order
 }
 
 /// Orders replica moves with queues: each move waits for the previous move in its queues. Sequential moves share one queue.
@@ -314,12 +344,16 @@ impl MoveQueues {
     fn next_queues(&self, members: &[&String]) -> Vec<(String, u32)> {
         let Some(concurrency) = self.concurrency else { return vec![(String::new(), 0)] };
         let count = |member: &String| self.counts.get(member).copied().unwrap_or(0);
-        members.iter().map(|it| ((*it).clone(), count(it) % concurrency.max(1))).collect()
+        members
+            .iter()
+            .map(|member| ((*member).clone(), count(member) % concurrency.max(1)))
+            .collect()
     }
 
     fn dependencies(&self, members: &[&String]) -> BTreeSet<StepId> {
         let queues = self.next_queues(members).into_iter();
-        let last: BTreeSet<StepId> = queues.filter_map(|it| self.last.get(&it).cloned()).collect();
+        let last: BTreeSet<StepId> =
+            queues.filter_map(|queue| self.last.get(&queue).cloned()).collect();
         if last.is_empty() { self.first.clone() } else { last }
     }
 
@@ -339,35 +373,29 @@ impl MoveQueues {
 }
 
 /// The dependencies of the first moves: the cluster's other steps, and a wait for an idle database.
-pub fn prepare_moves(
-    input: &PlanInput<'_>,
-    plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-) -> BTreeSet<StepId> {
-    let after = last_cluster_steps(plan, name, cluster);
-    if waits::idle_waits(plan, name).is_empty() {
-        waits::wait_idle(input, plan, (name, "moves"), 0, after)
+pub fn prepare_moves(plan: &mut PlanDraft, cluster: &ClusterModel<'_>) -> BTreeSet<StepId> {
+    let after = last_cluster_steps(plan, cluster);
+    if waits::idle_waits(plan, cluster.name).is_empty() {
+        waits::wait_idle(plan, cluster, "moves", 0, after)
     } else {
         after
     }
 }
 
 /// The last steps that affect a cluster's members, volumes or databases. Replica moves start only after these steps.
-pub fn last_cluster_steps(
-    plan: &PlanDraft,
-    name: &str,
-    cluster: &DesiredCluster,
-) -> BTreeSet<StepId> {
+pub fn last_cluster_steps(plan: &PlanDraft, cluster: &ClusterModel<'_>) -> BTreeSet<StepId> {
     let belongs_to_cluster = |key: &ObjectKey| {
         cluster.pools.iter().any(|pool| pool.names.set_of(key).as_ref() == Some(&pool.stateful_set))
     };
     let waits = |until: &Until| match until {
         Until::RolledOut { object, .. } => belongs_to_cluster(object),
-        Until::Joined { cluster, .. } | Until::Database { cluster, .. } => cluster == name,
+        Until::Joined { cluster: name, .. } | Until::Database { cluster: name, .. } => {
+            name == cluster.name
+        }
         _ => false,
     };
     let sets = cluster.pools.iter().map(|pool| pool.stateful_set.name.as_str());
-    let mut before = plan.steps.about(sets.chain([name]));
+    let mut before = plan.steps.about(sets.chain([cluster.name]));
     before.retain(|(_, step)| {
         step.action.object().is_some_and(belongs_to_cluster) || waits(&step.until)
     });

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use db_engine::cluster::ScaleOut;
 use db_engine::drivers::driver;
 use db_engine::placement::evacuate::EvacuationError;
+use db_engine::placement::rounds::Rounds;
 use tsinfra_model::observed::ReplicaMapView;
 use tsinfra_model::plan::region_impact::{MoveSummary, RegionImpact};
 use tsinfra_model::plan::step::StepId;
 use tsinfra_model::stack::Repair;
 
-use crate::desired::DesiredCluster;
+use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::shares::{
@@ -25,6 +26,7 @@ use crate::planner::rules::membership::removals;
 use crate::planner::steps::rebalance::{
     clear_compute_pools, move_regions, raise_group_counts, separate_replicas, split_regions,
 };
+use crate::planner::steps::scale_in::empty_members::EmptyingError;
 use crate::planner::steps::scale_in::{check_removals, empty_members};
 
 /// Predicts which members receive the replicas of the members being removed. Computed before the removal steps are planned.
@@ -37,22 +39,21 @@ pub struct EvacuationForecast {
 /// Calls `action` with a cluster's replica placement and its departing members, if the database reported any groups.
 fn with_regions<T>(
     input: &PlanInput<'_>,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     action: impl FnOnce(&RegionContext<'_>, &BTreeSet<u32>) -> Option<T>,
 ) -> Option<T> {
-    let replica_map = match input.observed.replica_maps.get(name)? {
+    let replica_map = match input.observed.replica_maps.get(cluster.name)? {
         ReplicaMapView::Available(replica_map) if !replica_map.groups.is_empty() => replica_map,
         _ => return None,
     };
-    let (replica_map, joining, departing) =
-        regions::expected_layout(input, (name, cluster), replica_map);
+    let (replica_map, joining, departing) = regions::expected_layout(input, cluster, replica_map);
     let context = RegionContext {
         input,
-        cluster: name,
+        cluster: cluster.name,
         engine: cluster.database.engine,
         replica_map: &replica_map,
         joining: &joining,
-        locations: &Locations::new(input, name, cluster, &replica_map),
+        locations: &Locations::new(input, cluster.name, cluster, &replica_map),
         future_groups: &[],
         chooses_targets: false,
     };
@@ -63,21 +64,21 @@ fn with_regions<T>(
 pub fn forecast_evacuation(
     input: &PlanInput<'_>,
     plan: &PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
 ) -> Option<EvacuationForecast> {
-    with_regions(input, (name, cluster), |context, departing| {
+    with_regions(input, cluster, |context, departing| {
         let shrinks = cluster.pools.iter().any(|pool| members::shrinks(input, pool));
         if departing.is_empty()
-            || !regions::may_move(input, name, cluster)
-            || !shrinks && retired_pools::awaits_members(input, name, cluster)
+            || !regions::may_move(input, cluster)
+            || !shrinks && retired_pools::awaits_members(input, cluster)
         {
             return None;
         }
-        let chooses_targets = regions::can_choose_targets(input, name);
+        let chooses_targets = cluster.engine.info().can_move_groups;
         let context = RegionContext { chooses_targets, ..*context };
         let result = regions::impact(&context, departing);
         let can_empty = matches!(&result, Ok((RegionImpact { moving: Some(_), .. }, Some(moves)))
-            if chooses_targets && empty_members::check(plan, (&context, moves), true, true).is_ok());
+            if chooses_targets && empty_members::check(plan, &context, moves, true, true).is_ok());
         Some(EvacuationForecast { result, can_empty })
     })
 }
@@ -87,18 +88,19 @@ pub fn forecast_evacuation(
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
+    cluster: &ClusterModel<'_>,
     evacuation: Option<EvacuationForecast>,
 ) -> Option<BTreeSet<StepId>> {
-    let may_move = || regions::may_move(input, name, cluster);
-    if let Some(ReplicaMapView::Unavailable { why }) = input.observed.replica_maps.get(name) {
+    let may_move = || regions::may_move(input, cluster);
+    if let Some(ReplicaMapView::Unavailable { why }) = input.observed.replica_maps.get(cluster.name)
+    {
         if may_move() {
-            plan.findings.merge(removals::warn_unknown_placement(input, name, why));
+            plan.findings.merge(removals::warn_unknown_placement(cluster, why));
         }
-        check_removals::check_without_placement(input, plan, (name, cluster));
+        check_removals::check_without_placement(input, plan, cluster);
     }
     let impacts = plan.impacts.len();
-    let drained = with_regions(input, (name, cluster), |context, departing| {
+    let drained = with_regions(input, cluster, |context, departing| {
         if may_move() && !departing.is_empty() {
             return drain(plan, cluster, context, departing, evacuation?);
         }
@@ -118,7 +120,7 @@ pub fn steps(
 }
 
 /// Separates the replicas that share a node or a zone, if the stack requires that. Returns whether any replica moves.
-fn separate(plan: &mut PlanDraft, cluster: &DesiredCluster, context: &RegionContext<'_>) -> bool {
+fn separate(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, context: &RegionContext<'_>) -> bool {
     let Some(moves) = separate_replicas::plan_moves(plan, cluster, context) else { return false };
     let mut moving = summarize(context, &moves);
     for (index, one) in moving.moves.iter_mut().enumerate() {
@@ -135,37 +137,36 @@ fn separate(plan: &mut PlanDraft, cluster: &DesiredCluster, context: &RegionCont
 fn summarize(context: &RegionContext<'_>, planned: &PlannedMoves) -> MoveSummary {
     let PlannedMoves { layout, goal, outcome } = planned;
     let ordered = match driver(context.engine).info().max_concurrent_moves {
-        Some(at_once) => moves::schedule(layout, &outcome.moves, at_once),
+        Some(at_once) => Rounds::concurrent(layout, &outcome.moves, at_once),
         None => planned.schedule(),
     };
     let decided = RegionContext { chooses_targets: true, ..*context };
-    moves::summarize_moves(&decided, layout, *goal, (outcome, &ordered))
+    moves::summarize_moves(&decided, layout, *goal, outcome, &ordered)
 }
 
 /// Adds the steps for moves that follow all other changes to the cluster, and returns their impact.
 fn add_moves(
     plan: &mut PlanDraft,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
     context: &RegionContext<'_>,
     planned: &PlannedMoves,
     moving: MoveSummary,
 ) -> RegionImpact {
-    let (input, named_cluster) = (context.input, (context.cluster, cluster));
-    let after = move_regions::prepare_moves(input, plan, named_cluster);
-    move_regions::steps(input, plan, named_cluster, (context, planned), &moving, after);
+    let input = context.input;
+    let after = move_regions::prepare_moves(plan, cluster);
+    move_regions::steps(input, plan, cluster, context, planned, &moving, after);
     RegionImpact { moving: Some(moving), ..regions::base_impact(context, &BTreeSet::new()) }
 }
 
 /// Rebalances a cluster by splitting or moving region groups. Used only if the plan removes no member.
-fn fill(plan: &mut PlanDraft, cluster: &DesiredCluster, context: &RegionContext<'_>) {
-    let (input, named_cluster, departing) =
-        (context.input, (context.cluster, cluster), &BTreeSet::new());
-    let is_split = split_regions::steps(input, plan, named_cluster, context, departing);
-    let group_counts = raise_group_counts::steps(input, plan, named_cluster, context, departing);
+fn fill(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, context: &RegionContext<'_>) {
+    let (input, departing) = (context.input, &BTreeSet::new());
+    let is_split = split_regions::steps(input, plan, cluster, context, departing);
+    let group_counts = raise_group_counts::steps(input, plan, cluster, context, departing);
     let context = RegionContext { future_groups: &group_counts, ..*context };
-    let filling = if is_split { None } else { due_moves(plan, cluster, &context, departing) };
-    if let Some(filling) = filling {
-        let impact = add_moves(plan, cluster, &context, &filling, summarize(&context, &filling));
+    let planned = if is_split { None } else { due_moves(plan, cluster, &context, departing) };
+    if let Some(planned) = planned {
+        let impact = add_moves(plan, cluster, &context, &planned, summarize(&context, &planned));
         plan.impacts.push(impact);
     } else if is_filled_later(cluster, &context) {
         plan.impacts.push(regions::base_impact(&context, departing));
@@ -176,60 +177,54 @@ fn fill(plan: &mut PlanDraft, cluster: &DesiredCluster, context: &RegionContext<
 
 fn due_moves(
     plan: &mut PlanDraft,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
 ) -> Option<PlannedMoves> {
-    let named_cluster = (context.cluster, cluster);
-    clear_compute_pools::plan_moves(context.input, plan, named_cluster, context, departing).or_else(
-        || move_regions::plan_moves(context.input, plan, named_cluster, context, departing),
-    )
+    clear_compute_pools::plan_moves(context.input, plan, cluster, context, departing)
+        .or_else(|| move_regions::plan_moves(context.input, plan, cluster, context, departing))
 }
 
 /// True if only the next plan can move data to new members, because pods are unscheduled. A forecast now would mislead.
-fn is_filled_later(cluster: &DesiredCluster, context: &RegionContext<'_>) -> bool {
-    let Some(declared) = context.input.stack.clusters.get(context.cluster) else { return false };
-    let filled = shares::members_of(declared, cluster, |choice| choice != ScaleOut::None);
+fn is_filled_later(cluster: &ClusterModel<'_>, context: &RegionContext<'_>) -> bool {
+    let filled = shares::members_of(cluster.declared, cluster, |choice| choice != ScaleOut::None);
     !context.locations.unscheduled.is_empty()
-        && context.joining.iter().any(|(it, _)| filled.contains(it))
+        && context.joining.iter().any(|(address, _)| filled.contains(address))
 }
 
 /// Drains the members that are being removed. Returns the last moves.
 fn drain(
     plan: &mut PlanDraft,
-    cluster: &DesiredCluster,
+    cluster: &ClusterModel<'_>,
     context: &RegionContext<'_>,
     departing: &BTreeSet<u32>,
     evacuation: EvacuationForecast,
 ) -> Option<BTreeSet<StepId>> {
-    let (input, named_cluster) = (context.input, (context.cluster, cluster));
-    let group_counts = raise_group_counts::steps(input, plan, named_cluster, context, departing);
+    let input = context.input;
+    let group_counts = raise_group_counts::steps(input, plan, cluster, context, departing);
     // No other move runs during a drain. This call only adds the notes about skipped moves.
     let with_counts = RegionContext { future_groups: &group_counts, ..*context };
     due_moves(plan, cluster, &with_counts, departing);
-    let context = RegionContext {
-        chooses_targets: regions::can_choose_targets(input, context.cluster),
-        ..*context
-    };
+    let context =
+        RegionContext { chooses_targets: cluster.engine.info().can_move_groups, ..*context };
     let refuse = |error: &EvacuationError| {
         // Another rule may have refused this removal already.
         if !removals::is_refused(&plan.findings, &context) {
             plan.findings.merge(removals::refuse_no_target(&context, error));
         }
     };
-    let (impact, filling) = evacuation.result.inspect_err(refuse).ok()?;
+    let (impact, planned) = evacuation.result.inspect_err(refuse).ok()?;
     let drained =
-        match filling.as_ref().zip(impact.moving.as_ref()).filter(|_| context.chooses_targets) {
-            Some((filling, moving)) => {
-                empty_members::steps(input, plan, named_cluster, (&context, filling), moving)
+        match planned.as_ref().zip(impact.moving.as_ref()).filter(|_| context.chooses_targets) {
+            Some((planned, moving)) => {
+                empty_members::steps(input, plan, cluster, &context, planned, moving)
             }
-            None => Err("the database does not support choosing target members".to_owned()),
+            None => Err(EmptyingError::Unsupported),
         };
     if let Err(why) = &drained {
-        check_removals::check_with_placement(plan, cluster, &context, why);
+        check_removals::check_with_placement(plan, cluster, &context, &why.to_string());
     }
-    let waits = drained.is_err()
-        && !retired_pools::awaited_pods(input, context.cluster, cluster).is_empty();
+    let waits = drained.is_err() && !retired_pools::awaited_pods(input, cluster).is_empty();
     plan.impacts.push(if waits {
         regions::base_impact(&context, &BTreeSet::new())
     } else {

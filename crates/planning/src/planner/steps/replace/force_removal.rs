@@ -10,12 +10,13 @@ use crate::planner::facts::membership::dead_member::{DeadMember, ReplacementWork
 use crate::planner::facts::membership::durations;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::forced_removals;
+use crate::planner::steps::teardown::remove::set_label;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 pub const BECAUSE: &str = "the member has failed";
 
 /// A PVC label value that starts with this prefix records that a force-removal was sent. The member ID follows the prefix.
-pub const SENT_PREFIX: &str = "told-";
+const SENT_PREFIX: &str = "told-";
 
 /// Labels a failed member's PVCs with `value`, unless already labeled. `true` marks the member as failed. `told-ID` records that
 /// member ID's force-removal was sent, which the database does not report. Only the last PVC to be deleted gets it.
@@ -29,7 +30,7 @@ pub fn mark_claims(
     let last = work.claims.last().map(|(claim, _)| claim);
     for (claim, live) in &work.claims {
         let current = live.label(LABEL_FORCE_REMOVED);
-        let is_sent = current.is_some_and(|it| it.starts_with(SENT_PREFIX));
+        let is_sent = current.is_some_and(|value| value.starts_with(SENT_PREFIX));
         if current == Some(value)
             || value == "true" && is_sent
             || value != "true" && last != Some(claim)
@@ -37,7 +38,7 @@ pub fn mark_claims(
         {
             continue;
         }
-        let labels = [(LABEL_FORCE_REMOVED.to_owned(), Some(value.to_owned()))].into();
+
         let (name, title) = match value {
             "true" => {
                 (StepName::MarkFailed(claim), format!("label {claim} to mark its member as failed"))
@@ -47,7 +48,7 @@ pub fn mark_claims(
                 format!("label {claim} to record that the force-removal has started"),
             ),
         };
-        let action = Action::Relabel { object: claim.clone(), uid: live.uid().to_owned(), labels };
+        let action = set_label(claim, live, LABEL_FORCE_REMOVED, Some(value));
         let step = Step::immediate(action, title, BECAUSE, after.clone(), API_TIMEOUT_SECONDS);
         marked.insert(plan.add_step(name, step));
     }
@@ -58,7 +59,8 @@ pub fn mark_claims(
 pub fn force_removal(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (lost, work): (&DeadMember<'_>, &ReplacementWork<'_>),
+    lost: &DeadMember<'_>,
+    work: &ReplacementWork<'_>,
     mut before: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
     let Some((removal, id, regions)) = work.removal.as_ref() else { return before };
@@ -67,7 +69,7 @@ pub fn force_removal(
     let consequence = forced_removals::describe_effect(removal, *regions);
     let sent_label = format!("{SENT_PREFIX}{id}");
     let is_sent =
-        work.claims.iter().any(|(_, it)| it.label(LABEL_FORCE_REMOVED) == Some(&sent_label));
+        work.claims.iter().any(|(_, claim)| claim.label(LABEL_FORCE_REMOVED) == Some(&sent_label));
     if !is_sent {
         let (object, cluster, address) = (pod.clone(), cluster_name.clone(), address.clone());
         let action = Action::Execute {
@@ -97,8 +99,7 @@ pub fn force_removal(
             pod.name, input.stack.namespace, claim.name
         ));
     }
-    let size = input.stack.clusters.get(&cluster_name).and_then(|it| it.pools.get(&lost.pool.name));
-    let timeout = durations::drain_seconds(size.map_or(0, |pool| pool.data.size.bytes()));
+    let timeout = durations::drain_seconds(lost.pool.declared.data.size.bytes());
     let title = format!("wait until the database no longer lists {} {}", lost.pool.title, pod.name);
     let until = Until::MemberRemoved { cluster: cluster_name, address, id: *id };
     let because = "it counts as a member until the removal completes";

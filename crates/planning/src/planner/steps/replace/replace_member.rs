@@ -6,57 +6,32 @@
 use std::collections::BTreeSet;
 
 use db_engine::cluster::Role;
-use db_engine::drivers::driver;
 use db_engine::engine::host;
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::ChangeOperation;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Expect, MemberFilter, Step, StepId, StepName, Until};
 use tsinfra_model::{names, wording};
 
-use crate::desired::{DesiredPool, seed};
+use crate::desired::seed;
 use crate::planner::draft::{PlanDraft, after_reconcile, delete_id, join_id, ready_id, update_id};
 use crate::planner::facts::membership::dead_member::{
-    DeadMember, ReplacementStatus, ReplacementWork, {self},
+    DeadMember, ReplacementStatus, ReplacementWork,
 };
 use crate::planner::facts::membership::durations;
-use crate::planner::facts::objects::ownership;
-use crate::planner::facts::storage::free_volumes::{
-    node_capacity, {self},
+use crate::planner::facts::membership::seed::{
+    can_rejoin_via_peer, needs_cluster_id, uses_temporary_seed,
 };
-use crate::planner::facts::{self};
+use crate::planner::facts::objects::ownership;
+use crate::planner::facts::storage::free_volumes::{self};
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
-use crate::planner::rules::membership::failed_members;
+use crate::planner::rules::membership::{failed_members, replacements};
 use crate::planner::steps::replace::force_removal::{force_removal, mark_claims};
 use crate::planner::steps::replace::lost_volumes::{delete_claims_and_pod, must_delete};
+use crate::planner::steps::teardown::remove::set_label;
 use crate::planner::steps::{repairs, stateful_set, waits};
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, JOIN_TIMEOUT_SECONDS};
-
-/// Refuses to replace a member if the seed node is down, because the new member must join through the seed node.
-fn require_running_seed(input: &PlanInput<'_>, plan: &mut PlanDraft, failed: &DeadMember<'_>) {
-    let Some(topology) = input.observed.topology(failed.name) else {
-        return;
-    };
-    let is_seed_down = |address: &&String| {
-        facts::membership::seed::can_rejoin_via_peer(input, failed.name, address)
-            && topology.running(address).is_err()
-    };
-    let seed = topology.members.keys().find(is_seed_down).filter(|seed| **seed != failed.address);
-    if let Some(seed) = seed.map(|address| host(address)) {
-        plan.findings.block(
-            input.stack.pool_address(failed.name, &failed.pool.name),
-            Rule::Replace,
-            format!(
-                "{}: its replacement must join through the seed node {seed}, which is not running",
-                failed.pod.name
-            ),
-            format!("recover or replace {seed} first"),
-        );
-    }
-}
 
 /// The replacement of one member. It runs after the plan's new members have joined, and restarts no other member.
 pub struct MemberReplacement<'a> {
@@ -72,11 +47,10 @@ impl<'a> MemberReplacement<'a> {
     pub fn find(input: &PlanInput<'a>) -> Option<Self> {
         let (failed, work) = stateful_set::replaced_member(input)?;
         let new_volumes = free_volumes::awaited_volumes(input, failed.pool, failed.ordinal);
-        let seeds_from_peer =
-            facts::membership::seed::can_rejoin_via_peer(input, failed.name, &failed.address);
+        let seeds_from_peer = can_rejoin_via_peer(input, failed.pool.cluster, &failed.address);
         // A pending pod can be older than the pod template.
-        let is_seed = seeds_from_peer
-            || facts::membership::seed::needs_cluster_id(input, failed.name, &failed.address);
+        let is_seed =
+            seeds_from_peer || needs_cluster_id(input, failed.pool.cluster, &failed.address);
         let pod_to_delete = work.pod.filter(|pod| must_delete(input, pod, is_seed));
         Some(Self { failed, work, new_volumes, seeds_from_peer, pod_to_delete })
     }
@@ -86,9 +60,10 @@ impl<'a> MemberReplacement<'a> {
     pub fn reserved_ids(&self, plan: &PlanDraft) -> BTreeSet<StepId> {
         let DeadMember { name, cluster, pool, pod, .. } = &self.failed;
         let pools = cluster.pools.iter();
-        let waits = pools.flat_map(|it| [ready_id(&it.stateful_set), join_id(name, &it.name)]);
+        let waits =
+            pools.flat_map(|pool| [ready_id(&pool.stateful_set), join_id(name, &pool.name)]);
         let change = plan.changes.get(&pool.stateful_set);
-        let update = change.filter(|it| it.operation == ChangeOperation::Update);
+        let update = change.filter(|change| change.operation == ChangeOperation::Update);
         let new_members =
             update.map(|_| StepName::Join(name, &pool.name, MemberFilter::New).into());
         waits.chain(new_members).chain(self.pod_to_delete.map(|_| delete_id(pod))).collect()
@@ -103,7 +78,7 @@ impl<'a> MemberReplacement<'a> {
             &plan.changes,
             failed,
         ));
-        require_running_seed(input, plan, failed);
+        plan.findings.merge(replacements::check_seed(input, failed));
         let repair = repairs::of_replacement(input, plan, &failed.pod);
         plan.as_repair(repair, |plan| self.removal_steps(input, plan))
     }
@@ -112,17 +87,11 @@ impl<'a> MemberReplacement<'a> {
         let Self { failed, work, .. } = self;
         let mut before = prerequisite_steps(input, plan, failed, &self.new_volumes);
         before.extend(mark_claims(plan, work, "true", &BTreeSet::new()));
-        let mut after = force_removal(input, plan, (failed, work), before);
+        let mut after = force_removal(input, plan, failed, work, before);
         if self.seeds_from_peer {
-            let reseeded =
-                seed_from_peer(input, plan, (failed.name, failed.pool, &failed.address), after);
-            after = reseeded.unwrap_or_else(|refusal| {
-                let address = input.stack.pool_address(failed.name, &failed.pool.name);
-                plan.findings.refuse(address, Rule::Replace, refusal.with_prefix(&failed.pod.name));
-                BTreeSet::new()
-            });
+            after = seed_from_peer(input, plan, failed, after);
         }
-        delete_claims_and_pod(input, plan, (failed, work, self.pod_to_delete), after)
+        delete_claims_and_pod(input, plan, failed, work, self.pod_to_delete, after)
     }
 
     /// Adds the steps that wait for a failed member's empty replacement to join the database.
@@ -134,7 +103,7 @@ impl<'a> MemberReplacement<'a> {
     ) {
         let (failed, pool) = (&self.failed, self.failed.pool);
         let because = "an empty member joins in place of the failed member";
-        let mut join = waits::joined_step(input, plan, (failed.name, pool), because);
+        let mut join = waits::joined_step(input, plan, pool, because);
         join.after.extend(after.iter().cloned());
         if self.seeds_from_peer {
             // The other members keep the template with the original seed address, so the rollout cannot complete.
@@ -143,18 +112,16 @@ impl<'a> MemberReplacement<'a> {
             let because = "an empty member replaces the failed member";
             waits::wait_rolled_out(plan, pool, pool.replicas(), because, after);
         }
-        waits::add_join(plan, (failed.name, pool), join);
-        let engine = input.stack.clusters.get(failed.name).map(|it| driver(it.engine));
-        let outcome = if engine.is_some_and(|engine| engine.info().rebalances_automatically) {
+        waits::add_join(plan, pool, join);
+        let engine = failed.cluster.engine.info();
+        let outcome = if engine.rebalances_automatically {
             "The other members rebuild the lost replicas, and the database then rebalances data onto the empty member"
         } else {
             "The other members rebuild and keep the lost replicas, so the empty member receives only new data"
         };
         plan.findings
             .note(format!("{} will rejoin as an empty member. {outcome}.", failed.pod.name));
-        if failed.pool.role != Role::Control
-            && engine.is_some_and(|it| it.info().replication.is_some())
-        {
+        if failed.pool.role != Role::Control && engine.replication.is_some() {
             plan.findings.note(format!(
             "Warning: possible data loss. Rows that {} acknowledged but had not yet replicated are lost, and tsinfra \
              cannot count them. The member's volume is kept. If the member can recover, wait for it instead of \
@@ -178,9 +145,7 @@ pub fn unmark_recovered_claims(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         });
         let ours = ownership::is_managed(input.stack, input.observed, claim, live);
         if is_alive && ours && !live.is_terminating() {
-            let (object, uid) = (claim.clone(), live.uid().to_owned());
-            let labels = [(LABEL_FORCE_REMOVED.to_owned(), None)].into();
-            let action = Action::Relabel { object, uid, labels };
+            let action = set_label(claim, live, LABEL_FORCE_REMOVED, None);
             let title = format!("remove label {LABEL_FORCE_REMOVED} from {claim}");
             let because = "its member is running";
             let step =
@@ -198,7 +163,7 @@ fn prerequisite_steps(
     wanted: &BTreeSet<ObjectKey>,
 ) -> BTreeSet<StepId> {
     let set = &failed.pool.stateful_set;
-    let live_replicas = dead_member::live_replicas(input, set).unwrap_or(0);
+    let live_replicas = failed.pool.live_replicas();
     let tier_objects = failed.pool.tiers.iter().filter_map(|tier| input.desired.tiers.get(tier));
     let needs = tier_objects
         .flatten()
@@ -209,23 +174,9 @@ fn prerequisite_steps(
         return needs.flat_map(after_reconcile).collect();
     }
     let mut before: BTreeSet<StepId> = [update_id(set)].into();
-    let is_new = |address: &&String| {
-        names::ordinal_of(address).is_some_and(|ordinal| i64::from(ordinal) >= live_replicas)
-    };
-    let new: BTreeSet<String> = failed.pool.addresses.iter().filter(is_new).cloned().collect();
+    let new = failed.pool.addresses_from(live_replicas);
     if !new.is_empty() {
-        let capacity = node_capacity::capacity_without(input, failed.pool, wanted);
-        if let Some(volume) = wanted.first().filter(|_| capacity < new.len()) {
-            plan.findings.block(
-                input.stack.pool_address(failed.name, &failed.pool.name),
-                Rule::Replace,
-                format!(
-                    "{}: it is waiting for {volume} and would bind that volume before a new member could",
-                    failed.pod.name
-                ),
-                capacity_fix(input, failed),
-            );
-        }
+        plan.findings.merge(replacements::check_capacity(input, failed, wanted, new.len()));
         let name = StepName::Join(failed.name, &failed.pool.name, MemberFilter::New);
         let members = wording::count(new.len(), &format!("new {}", failed.pool.title));
         let title =
@@ -240,52 +191,25 @@ fn prerequisite_steps(
     before
 }
 
-/// The fix for a new member that competes with a failed member for volumes. A failed member without PVCs can bind a volume on any
-/// node, so only a separate tier avoids the conflict.
-fn capacity_fix(input: &PlanInput<'_>, failed: &DeadMember<'_>) -> String {
-    if !failed.claims(input).is_empty() {
-        return "add the new member's volumes on a different node".to_owned();
-    }
-    let pool = input.stack.pool_address(failed.name, &failed.pool.name);
-    format!(
-        "revert `nodes` and this tier's volumes. Add a one-member pool with its own tier, and apply with --exclude \
-         {pool}. Then add a volume for the failed member and replace the member"
-    )
-}
-
 /// Points the seed node at a running peer, for when it starts empty. Returns the steps that later steps must wait for.
-///
-/// # Errors
-/// [`RefusalDraft`] if no peer is running.
+
 fn seed_from_peer(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (cluster, pool, seed): (&str, &DesiredPool, &str),
+    failed: &DeadMember<'_>,
     after: BTreeSet<StepId>,
-) -> Result<BTreeSet<StepId>, RefusalDraft> {
-    let live = input.observed.objects.get(&pool.stateful_set);
-    let wanted = input.desired.objects.get(&pool.stateful_set);
-    let variable =
-        input.stack.clusters.get(cluster).and_then(|it| driver(it.engine).info().seed_variable);
-    let (Some(live), Some(wanted), Some(variable)) = (live, wanted, variable) else {
-        return Ok(after);
+) -> BTreeSet<StepId> {
+    let (pool, seed) = (failed.pool, failed.address.as_str());
+    let Some((live, variable)) = pool.live.zip(pool.engine().info().seed_variable) else {
+        return after;
     };
-    if facts::membership::seed::uses_temporary_seed(input, cluster, pool) {
-        return Ok(after);
+    if uses_temporary_seed(input, pool) {
+        return after;
     }
-    let is_running = |address: &&String| match input.observed.topology(cluster) {
-        Some(topology) => topology.running(address).is_ok(),
-        _ => false,
+    let Some(peer) = plan.findings.merge_checked(replacements::running_peer(failed)) else {
+        return BTreeSet::new();
     };
-    let peer =
-        pool.addresses.iter().filter(|it| *it != seed).find(is_running).ok_or_else(|| {
-            let why = format!(
-                "its replacement must join through another {}, but none is running",
-                pool.title
-            );
-            RefusalDraft::new(why, "recover another member of this pool first")
-        })?;
-    let manifest = seed::with_seed_address(&wanted.manifest, variable, peer);
+    let manifest = seed::with_seed_address(pool.manifest, variable, peer);
     let (object, uid) = (pool.stateful_set.clone(), live.uid().to_owned());
     let digest = fields::digest(&manifest, &live.value);
     let expect =
@@ -302,5 +226,5 @@ fn seed_from_peer(
         host(seed),
         host(peer)
     ));
-    Ok([id].into())
+    [id].into()
 }

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use db_engine::engine::{MemberState, host};
-use tsinfra_model::observed::DatabaseView;
 use tsinfra_model::plan::region_impact::MoveSummary;
 use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 
-use crate::desired::{DesiredCluster, DesiredPool};
+use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::facts::databases::regions::shares::PlannedMoves;
@@ -16,76 +16,102 @@ use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::colocation::{Colocation, ColocationCause};
 use crate::planner::steps::rebalance::move_regions::{
-    is_group_stable, move_blocker, {self},
+    MoveBlocker, is_group_stable, move_blocker, {self},
 };
 use crate::planner::steps::waits;
+
+/// Why tsinfra cannot move the replicas off departing members now, as a clause.
+#[derive(Debug, thiserror::Error)]
+pub enum EmptyingError {
+    #[error("the database does not support choosing target members")]
+    Unsupported,
+    #[error("the database does not respond")]
+    Unresponsive,
+    #[error("the plan does not drain any member")]
+    NothingDrained,
+    #[error(transparent)]
+    Blocked(#[from] MoveBlocker),
+    #[error("{pod} is {status}")]
+    MemberDown { pod: String, status: String },
+    #[error(
+        "a replica is still moving, or its group has no leader; both usually end without \
+         intervention"
+    )]
+    GroupUnstable,
+}
 
 /// Adds a step for each replica that moves off a departing member, and returns the last steps.
 ///
 /// # Errors
-/// Why the replicas cannot be moved now, as a clause. The database then empties the members itself when it removes them.
+/// Fails if the replicas cannot move now. The database then empties the members itself when it removes them.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    (name, cluster): (&str, &DesiredCluster),
-    (regions, filling): (&RegionContext<'_>, &PlannedMoves),
+    cluster: &ClusterModel<'_>,
+    regions: &RegionContext<'_>,
+    planned: &PlannedMoves,
     moving: &MoveSummary,
-) -> Result<BTreeSet<StepId>, String> {
-    let has_statement = !removal_statements(plan, name).is_empty();
-    check(plan, (regions, filling), has_statement, is_idle_first(input, plan, name))?;
+) -> Result<BTreeSet<StepId>, EmptyingError> {
+    let has_statement = !removal_statements(plan, cluster.name).is_empty();
+    check(plan, regions, planned, has_statement, is_idle_first(input, plan, cluster.name))?;
     let cause = ColocationCause::for_moves(regions.locations);
-    let closer = filling.closer(regions.locations);
-    plan.findings.merge(Colocation::new(name, &closer, cause).require_consent(input));
+    let closer = planned.separation_losses(regions.locations);
+    plan.findings.merge(Colocation::new(cluster, &closer, cause).require_consent(input));
     // The targets must be running, and the database must be idle.
-    let stays = |pool: &&DesiredPool| !members::shrinks(input, pool);
-    let joined = cluster.pools.iter().filter(stays).flat_map(|pool| waits::join_steps(name, pool));
-    let mut after = waits_before_removals(plan, name);
-    after.extend(joined.chain(waits::last_statements(plan, name)));
-    Ok(move_regions::steps(input, plan, (name, cluster), (regions, filling), moving, after))
+    let stays = |pool: &&PoolModel<'_>| !members::shrinks(input, pool);
+    let joined = cluster.pools.iter().filter(stays).flat_map(waits::join_steps);
+    let mut after = waits_before_removals(plan, cluster.name);
+    after.extend(joined.chain(waits::last_statements(plan, cluster.name)));
+    Ok(move_regions::steps(input, plan, cluster, regions, planned, moving, after))
 }
 
 /// Checks whether tsinfra can move the replicas off the members that the plan removes.
 ///
 /// # Errors
-/// Why the replicas cannot be moved now, as a clause.
+/// Fails if the replicas cannot move now.
 pub fn check(
     plan: &PlanDraft,
-    (regions, filling): (&RegionContext<'_>, &PlannedMoves),
+    regions: &RegionContext<'_>,
+    planned: &PlannedMoves,
     has_removal: bool,
     is_idle_first: bool,
-) -> Result<(), String> {
+) -> Result<(), EmptyingError> {
     let name = regions.cluster;
     let Some(topology) = regions.input.observed.topology(name) else {
-        return Err("the database does not respond".to_owned());
+        return Err(EmptyingError::Unresponsive);
     };
-    let PlannedMoves { layout, outcome, .. } = filling;
+    let PlannedMoves { layout, outcome, .. } = planned;
     if outcome.moves.is_empty() || !has_removal {
-        return Err("the plan does not drain any member".to_owned());
+        return Err(EmptyingError::NothingDrained);
     }
     let mut expected = topology.clone();
     if is_idle_first {
         expected.busy.clear();
     }
-    move_blocker(plan, (name, &expected), regions, (layout, outcome)).map_or(Ok(()), Err)?;
+    move_blocker(plan, name, &expected, regions, layout, outcome).map_or(Ok(()), Err)?;
     // A read-only member hands over its replicas like any other; that includes IoTDB's compute nodes.
     let is_down = |state| !matches!(state, MemberState::Running | MemberState::ReadOnly);
-    if let Some((address, member)) = topology.members.iter().find(|(_, it)| is_down(it.state)) {
-        return Err(format!("{} is {}", host(address), member.status));
+    if let Some((address, member)) =
+        topology.members.iter().find(|(_, member)| is_down(member.state))
+    {
+        return Err(EmptyingError::MemberDown {
+            pod: host(address).to_owned(),
+            status: member.status.clone(),
+        });
     }
     if outcome
         .moves
         .iter()
         .any(|replica_move| !is_group_stable(topology, regions, replica_move.group))
     {
-        return Err("a replica is still moving, or its group has no leader; both usually end without intervention".to_owned());
+        return Err(EmptyingError::GroupUnstable);
     }
     Ok(())
 }
 
 /// True if the database is idle now, or if the plan waits for it to become idle before removing a member.
 pub fn is_idle_first(input: &PlanInput<'_>, plan: &PlanDraft, name: &str) -> bool {
-    let view = input.observed.databases.get(name);
-    matches!(view, Some(DatabaseView::Available(topology)) if topology.busy.is_empty())
+    input.observed.topology(name).is_some_and(|topology| topology.busy.is_empty())
         || !waits_before_removals(plan, name).is_empty()
 }
 

@@ -7,11 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 use tsinfra_model::stack::Repair;
 
-use crate::desired::DesiredPool;
+use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, after_reconcile};
 use crate::planner::facts::storage::expansion::{
     ClaimExpansion, {self},
@@ -29,7 +28,7 @@ const EXPAND_SECONDS: u64 = 3600;
 pub fn add_expansion_steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
-    pool: &DesiredPool,
+    pool: &PoolModel<'_>,
     after: &BTreeSet<StepId>,
 ) -> Vec<StepId> {
     let mut first = Vec::new();
@@ -51,10 +50,10 @@ pub fn add_expansion_steps(
 /// Expands single PVCs that are filling up. Their StatefulSets keep the size that the stack declares.
 pub fn requested(input: &PlanInput<'_>, plan: &mut PlanDraft, sizes: &BTreeMap<ObjectKey, String>) {
     let claims = input.model.pools().flat_map(|pool| expansion::claim_sizes(input, pool));
-    for claim in claims.filter_map(|it| Some(ClaimExpansion { to: sizes.get(it.key)?, ..it })) {
-        if let Some((why, help)) = claim_expansion::cannot_expand(input, &claim) {
-            plan.findings.block(claim.key, Rule::Growth, why, help);
-        }
+    for claim in
+        claims.filter_map(|claim| Some(ClaimExpansion { to: sizes.get(claim.key)?, ..claim }))
+    {
+        plan.findings.merge(claim_expansion::check_requested(input, &claim));
         let because = "its volume is filling up";
         plan.changes.insert(claim.key.clone(), claim_expansion::change(&claim, because));
         plan.as_repair(Some(Repair::ExpandVolumes), |plan| {

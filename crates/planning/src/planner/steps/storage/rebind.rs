@@ -28,14 +28,14 @@ const BECAUSE: &str = "its PVC was deleted, and you confirmed that the volume ca
 /// are none. Otherwise the plan must contain nothing else, because the other rules assume that a member without a PVC is new.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) -> bool {
     let (mut clusters, _) = stranded::clusters(input);
-    clusters.retain(|it| choice(input, it) != StrandedChoice::StartEmpty);
+    clusters.retain(|cluster| choice(input, cluster) != StrandedChoice::StartEmpty);
     let namespace = ObjectKey::cluster_scoped(Kind::Namespace, &input.stack.namespace);
     let live_namespace = input.observed.objects.get(&namespace);
     if clusters.is_empty() || live_namespace.is_some_and(LiveObject::is_terminating) {
         return false;
     }
     let parts = parts::parts(input.stack, input.desired, input.observed);
-    clusters.retain(|it| it.model.sets().any(|set| selection.selects(set, &parts)));
+    clusters.retain(|cluster| cluster.model.sets().any(|set| selection.selects(set, &parts)));
     if clusters.is_empty() {
         return false;
     }
@@ -58,8 +58,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     }
     let wanted = input.desired.objects.get(&namespace);
     if let Some(object) = wanted.filter(|_| live_namespace.is_none() && !plan.changes.is_empty()) {
-        let what = (&namespace, object.manifest.clone(), object.summary.clone());
-        create(plan, what, DEFAULT_CREATE_REASON, BTreeSet::new());
+        let (manifest, summary) = (object.manifest.clone(), object.summary.clone());
+        create(plan, &namespace, manifest, summary, DEFAULT_CREATE_REASON, BTreeSet::new());
     }
     plan.inventory = Some(inventory);
     true
@@ -92,7 +92,7 @@ fn rebind(input: &PlanInput<'_>, plan: &mut PlanDraft, volume: &StrandedVolume<'
         after = [plan.add_step(StepName::Reserve(claim), Step { expects, ..step })].into();
     }
     let summary = format!("on volume {}", key.name);
-    create(plan, (claim, manifest, summary), "its volume still holds the member's data", after);
+    create(plan, claim, manifest, summary, "its volume still holds the member's data", after);
 }
 
 /// Returns the PVC that the StatefulSet would create, but tied to the volume so that no new volume is provisioned.
@@ -107,7 +107,7 @@ fn claim_manifest(input: &PlanInput<'_>, volume: &StrandedVolume<'_>) -> Option<
     // A PVC does not bind to a smaller volume. The next plan expands the volume.
     let sizes = [ClaimView(template).request(), volume.live.as_volume().capacity()];
     spec["resources"]["requests"]["storage"] =
-        json!(sizes.into_iter().flatten().min_by_key(|it| bytes(it)));
+        json!(sizes.into_iter().flatten().min_by_key(|size| bytes(size)));
     Some(json!({
         "apiVersion": claim.kind.api_version(),
         "kind": claim.kind.as_str(),
@@ -123,13 +123,13 @@ fn claim_manifest(input: &PlanInput<'_>, volume: &StrandedVolume<'_>) -> Option<
 
 fn create(
     plan: &mut PlanDraft,
-    (key, manifest, summary): (&ObjectKey, Value, String),
+    key: &ObjectKey,
+    manifest: Value,
+    summary: String,
     because: &str,
     after: BTreeSet<StepId>,
 ) {
-    let reason = because.to_owned();
-    let change = Change { operation: ChangeOperation::Create, reason, summary, fields: Vec::new() };
-    plan.changes.insert(key.clone(), change);
+    plan.record(key, ChangeOperation::Create, because, summary);
     let action = Action::Create { object: key.clone(), manifest };
     let step =
         Step::immediate(action, format!("create {key}"), because, after, API_TIMEOUT_SECONDS);

@@ -8,7 +8,6 @@ use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_TIER, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::volume::held_claim_uid;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
 use tsinfra_model::stack::{Reclaim, Tier};
@@ -18,7 +17,7 @@ use crate::planner::draft::{PlanDraft, create_id, delete_id};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
-use crate::planner::refusal::RefusalDraft;
+use crate::planner::rules::storage::reclaim;
 use crate::planner::steps::repairs;
 use crate::planner::steps::teardown::remove::delete_step;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
@@ -39,8 +38,10 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a Object
     }
     for tier in input.stack.storage.values().filter(|tier| !tier.is_local()) {
         let class = ObjectKey::cluster_scoped(Kind::StorageClass, input.stack.storage_class(tier));
-        let is_recreated =
-            plan.changes.get(&class).is_some_and(|it| it.operation == ChangeOperation::Replace);
+        let is_recreated = plan
+            .changes
+            .get(&class)
+            .is_some_and(|change| change.operation == ChangeOperation::Replace);
         // A volume that an administrator set to `Retain` changes only together with its class.
         if tier.reclaim == Reclaim::Delete && !is_recreated {
             continue;
@@ -49,14 +50,15 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft) -> Vec<(&'a Object
         let is_in_tier =
             |(_, claim): &&KeyedObject<'_>| claim.label(LABEL_TIER) == Some(&tier.name);
         let claims = by_class.get(class.name.as_str()).into_iter().flatten().filter(is_in_tier);
-        let patched: Vec<_> =
-            claims.filter_map(|it| Some((it.0, patch_volume(input, plan, tier, *it)?))).collect();
+        let patched: Vec<_> = claims
+            .filter_map(|&(key, claim)| Some((key, patch_volume(input, plan, tier, key, claim)?)))
+            .collect();
         if is_recreated {
             recreated.insert(class.clone(), patched.iter().map(|(_, id)| id.clone()).collect());
         }
         patches.extend(patched);
         if tier.reclaim == Reclaim::Delete {
-            require_consent(input, plan, &address.to_string());
+            plan.findings.merge(reclaim::check_change_to_delete(input, &address.to_string()));
         }
         let live = input.observed.objects.get(&class).filter(|_| !is_recreated);
         let deletes = live.is_some_and(|live| live.as_class().reclaim_policy() != Some("Retain"));
@@ -78,7 +80,8 @@ fn patch_volume(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     tier: &Tier,
-    (key, claim): KeyedObject<'_>,
+    key: &ObjectKey,
+    claim: &LiveObject,
 ) -> Option<StepId> {
     let (volume, live) = claims::volume_of(input, claim)?;
     let (from, to) = (live.as_volume().reclaim_policy()?, policy(tier.reclaim));
@@ -141,7 +144,7 @@ fn recreate_class(
     let because = "the reclaim policy of a StorageClass is immutable";
     let title = format!("delete {class} (its volumes are kept)");
     let until = Until::Gone { object: class.clone() };
-    let step = Step { title, until, ..delete_step((class, live), because, after) };
+    let step = Step { title, until, ..delete_step(class, live, because, after) };
     plan.add_step(delete_id(class), Step { timeout_seconds: API_TIMEOUT_SECONDS, ..step });
     let action = Action::Create { object: class.clone(), manifest: wanted.manifest.clone() };
     let title = format!("re-create {class} with the new reclaim policy");
@@ -149,20 +152,4 @@ fn recreate_class(
         Step::immediate(action, title, because, [delete_id(class)].into(), API_TIMEOUT_SECONDS);
     let expects = vec![Expect::Gone { object: class.clone() }];
     plan.add_step(create_id(class), Step { expects, ..step });
-}
-
-fn require_consent(input: &PlanInput<'_>, plan: &mut PlanDraft, tier: &str) {
-    if input.consents.contains(tier) {
-        plan.findings.used_consents.insert(tier.to_owned());
-        plan.findings.note(format!(
-            "Warning: possible data loss. From now on, `destroy` and scale-in delete the data on the volumes of {tier}."
-        ));
-        return;
-    }
-    let refusal = RefusalDraft::new(
-        "possible data loss: this plan changes `reclaim` from `retain` to `delete`, so `destroy` and scale-in would \
-         delete the data on the tier's volumes",
-        format!("set `reclaim = \"retain\"`, or confirm with --consent {tier}"),
-    );
-    plan.findings.refuse(tier, Rule::Consent, refusal.with_consents([tier]));
 }

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::step::{Action, Expect, Risk, Step};
-use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::stack::Tier;
 use tsinfra_model::stack::quantity::Quantity;
 
@@ -13,9 +13,10 @@ use crate::desired::preparation;
 use crate::planner::draft::{PlanDraft, create_id, delete_id};
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::input::PlanInput;
+use crate::planner::rules::storage::directories::check_pod_security;
 use crate::planner::rules::storage::released_volumes;
 use crate::planner::steps::storage::helper_job::HelperJob;
-use crate::planner::steps::storage::prepare_volume::{check_pod_security, directory_job};
+use crate::planner::steps::storage::prepare_volume::directory_job;
 use crate::planner::steps::teardown::remove::delete_step;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
@@ -25,10 +26,10 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) -> BTreeSet<ObjectKey>
     let jobs: BTreeSet<ObjectKey> =
         volumes.iter().filter_map(|(volume, tier)| recycle(input, plan, volume, tier)).collect();
     if let Some((_, tier)) = volumes.first() {
-        check_pod_security(input, plan, &tier.name, (jobs.len(), "wipe"), || {
+        plan.findings.merge(check_pod_security(input, &tier.name, jobs.len(), "wipe", || {
             let volumes: Vec<&ObjectKey> = volumes.iter().map(|(volume, _)| *volume).collect();
             released_volumes::manual_help(input, &volumes)
-        });
+        }));
     }
     jobs
 }
@@ -55,10 +56,10 @@ fn recycle(
         expects: vec![belongs.clone(), claim_gone.clone()],
         risk: Risk::Deletes,
         bytes: size.parse::<Quantity>().map_or(0, |size| size.bytes()),
-        ..directory_job((&job, &job_manifest), ("wipe", &directory), because.clone())
+        ..directory_job(&job, &job_manifest, "wipe", &directory, because.clone())
     };
     let wiped = helper.steps(input, plan);
-    let mut deletion = delete_step((key, live), &because, [wiped].into());
+    let mut deletion = delete_step(key, live, &because, [wiped].into());
     deletion.expects.extend([belongs, claim_gone]);
     let deleted = [plan.add_step(delete_id(key), deletion)].into();
     let (action, title) =
@@ -66,8 +67,6 @@ fn recycle(
     let step = Step::immediate(action, title, &because, deleted, API_TIMEOUT_SECONDS);
     let expects = vec![Expect::Gone { object: key.clone() }];
     plan.add_step(create_id(key), Step { expects, ..step });
-    let (operation, summary) = (ChangeOperation::Recycle, size.to_owned());
-    plan.changes
-        .insert(key.clone(), Change { operation, reason: because, summary, fields: Vec::new() });
+    plan.record(key, ChangeOperation::Recycle, &because, size.to_owned());
     Some(job)
 }

@@ -6,20 +6,20 @@ use tsinfra_model::k8s::kinds::KindPhase;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_DOMAIN, LABEL_POOL, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::step::{Step, StepId, StepName, Until};
+use tsinfra_model::plan::{ChangeOperation, PlanPurpose};
 
+use crate::desired::members::password;
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::databases::certificates;
-use crate::planner::facts::membership::members::{
-    DOMAIN_CONTROL, {self},
-};
-use crate::planner::facts::membership::{durations, orphans, retired_pools};
+use crate::planner::facts::membership::members::DOMAIN_CONTROL;
+use crate::planner::facts::membership::{durations, members, orphans, retired_pools};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::claims::is_held_for_claim;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::failed_members;
 use crate::planner::rules::objects::consent;
-use crate::planner::steps::teardown::remove::{delete, deletion};
-use crate::planner::steps::teardown::{delete_password, delete_storage, purge_data};
+use crate::planner::steps::teardown::remove::{delete, deletion, keep};
+use crate::planner::steps::teardown::{delete_storage, purge_data};
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
 
 const STACK_DESTROYED: &str = "the stack is being destroyed";
@@ -36,11 +36,14 @@ pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         if plan.steps.all().len() > before {
             plan.findings.merge(consent::check_protection(input, cluster));
             // Another file with the same stack name may declare it.
-            let recorded =
-                input.observed.inventory.as_ref().and_then(|it| it.clusters.get(cluster)?.engine);
-            let declared = input.stack.clusters.get(cluster).map(|it| it.engine);
-            if declared.is_none() || recorded.is_some_and(|it| Some(it) != declared) {
-                plan.findings.merge(consent::consent(input, cluster));
+            let recorded = input
+                .observed
+                .inventory
+                .as_ref()
+                .and_then(|inventory| inventory.clusters.get(cluster)?.engine);
+            let declared = input.stack.clusters.get(cluster).map(|declared| declared.engine);
+            if declared.is_none() || recorded.is_some_and(|engine| Some(engine) != declared) {
+                plan.findings.merge(consent::check_deletion(input, cluster));
             }
         }
     }
@@ -50,10 +53,10 @@ pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         })
         .collect();
     delete_storage::steps(input, plan, &leftovers, STACK_DESTROYED);
-    for object in
+    for (key, live) in
         ownership::owned(input).filter(|(key, _)| key.kind.info().phase == KindPhase::Automation)
     {
-        delete(plan, object, STACK_DESTROYED, BTreeSet::new());
+        delete(plan, key, live, STACK_DESTROYED, BTreeSet::new());
     }
 }
 
@@ -68,12 +71,12 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             .observed
             .objects
             .get(key)
-            .is_some_and(|it| certificates::is_served(input, (key, it))),
+            .is_some_and(|secret| certificates::is_served(input, key, secret)),
         _ => false,
     };
     let undeclared: Vec<(&ObjectKey, &LiveObject)> = ownership::owned(input)
         .filter(|(key, _)| !input.desired.objects.contains_key(key) && !stays(key))
-        .filter(|(_, live)| !delete_password::is_password(live))
+        .filter(|(_, live)| !is_password(live))
         .collect();
     let undeclared_cluster = |live: &LiveObject| {
         let name = live.label(LABEL_CLUSTER)?;
@@ -83,7 +86,7 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
         undeclared.iter().filter_map(|(_, live)| undeclared_cluster(live)).collect();
     for cluster in &clusters {
         plan.findings.merge(consent::check_protection(input, cluster));
-        plan.findings.merge(consent::consent(input, cluster));
+        plan.findings.merge(consent::check_deletion(input, cluster));
         delete_cluster(input, plan, cluster, "the stack no longer declares its cluster");
     }
     let because = "the stack no longer declares it";
@@ -98,7 +101,7 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             Kind::StatefulSet => {}
             Kind::Service if retired_pools::is_retired_pool_service(input, key) => {}
             _ => {
-                let step = deletion(plan, (key, live), because, BTreeSet::new());
+                let step = deletion(plan, key, live, because, BTreeSet::new());
                 plan.add_step(
                     delete_id(key),
                     Step { timeout_seconds: API_TIMEOUT_SECONDS, ..step },
@@ -130,7 +133,7 @@ fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, be
     for (key, live) in &sets {
         let after = if members::is_control(live) { data.clone() } else { BTreeSet::new() };
         let until = Until::PodsGone { object: (*key).clone() };
-        let step = Step { until, ..deletion(plan, (key, live), because, after) };
+        let step = Step { until, ..deletion(plan, key, live, because, after) };
         plan.add_step(
             delete_id(key),
             Step { timeout_seconds: durations::stop_seconds(live), ..step },
@@ -140,11 +143,11 @@ fn delete_cluster(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &str, be
     stopped.extend(orphans.keys().map(stopped_id));
     let supporting =
         of_cluster.iter().filter(|(key, _)| key.kind.info().phase == KindPhase::Support);
-    for object in supporting.filter(|(_, live)| !delete_password::is_password(live)) {
-        delete(plan, *object, because, stopped.clone());
+    for (key, live) in supporting.filter(|(_, live)| !is_password(live)) {
+        delete(plan, key, live, because, stopped.clone());
     }
     purge_data::delete_claims(input, plan, &of_cluster, &stopped);
-    delete_password::steps(input, plan, &of_cluster, because, &stopped);
+    delete_passwords(input, plan, &of_cluster, because, &stopped);
     plan.findings.merge(failed_members::note_stuck_pods(input, cluster));
     plan.findings.merge(consent::report_unlabeled_claims(input, &sets));
 }
@@ -182,7 +185,7 @@ fn delete_pods(
     let mut deleted: BTreeSet<StepId> = BTreeSet::new();
     for (key, pod) in orphans::for_stateful_set(input, set) {
         let until = Until::Gone { object: key.clone() };
-        let step = deletion(plan, (key, pod), because, after.clone());
+        let step = deletion(plan, key, pod, because, after.clone());
         let step = Step { until, timeout_seconds: STOP_TIMEOUT_SECONDS_MIN, ..step };
         deleted.insert(plan.add_step(delete_id(key), step));
     }
@@ -190,4 +193,46 @@ fn delete_pods(
     let until = Until::PodsGone { object: set.clone() };
     let step = Step::waiting(title, because, deleted, until, STOP_TIMEOUT_SECONDS_MIN);
     plan.add_step(stopped_id(set), step);
+}
+
+fn is_password(live: &LiveObject) -> bool {
+    password::generated_for(&live.value).is_some()
+}
+
+/// Deletes the generated passwords among a cluster's `objects`, unless retained volumes or another
+/// cluster need them. The cluster's PVCs must already be planned.
+fn delete_passwords(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    objects: &[(&ObjectKey, &LiveObject)],
+    because: &str,
+    stopped: &BTreeSet<StepId>,
+) {
+    for &(key, live) in objects.iter().filter(|(_, live)| is_password(live)) {
+        // A StatefulSet can also use PVCs that the stack does not own.
+        let sets = objects.iter().filter(|(key, _)| key.kind == Kind::StatefulSet);
+        let claims =
+            sets.flat_map(|(set, _)| input.observed.claims_of(set)).chain(objects.iter().copied());
+        let claims: Vec<&ObjectKey> = claims
+            .map(|(key, _)| key)
+            .filter(|key| key.kind == Kind::PersistentVolumeClaim)
+            .collect();
+        let is_deleted = |key: &&ObjectKey| {
+            plan.changes.get(*key).is_some_and(|change| change.operation == ChangeOperation::Delete)
+        };
+        let mut declared = input.stack.clusters.values();
+        if !claims.iter().all(is_deleted) {
+            keep(plan, key, live, "the cluster's retained volumes need its password");
+        } else if input.purpose() == PlanPurpose::Apply
+            && declared.any(|cluster| cluster.credentials.as_ref() == Some(&key.name))
+        {
+            keep(plan, key, live, "another cluster uses it");
+        } else {
+            let after = claims
+                .into_iter()
+                .map(|claim| delete_id(claim).if_planned())
+                .chain(stopped.clone());
+            delete(plan, key, live, because, after.collect());
+        }
+    }
 }

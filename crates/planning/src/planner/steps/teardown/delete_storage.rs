@@ -45,7 +45,7 @@ pub fn steps(
             };
             keep(plan, key, live, &format!("its tier's reclaim policy is Retain, and {why}"));
         } else {
-            delete(plan, (key, live), because, [StepName::Users(class).into()].into());
+            delete(plan, key, live, because, [StepName::Users(class).into()].into());
             classes.insert(class);
         }
     }
@@ -71,7 +71,9 @@ fn releasing_steps<'a>(
             Some(live) => classes_of(user, live).for_each(|class| {
                 by_class.entry(class).or_default().insert(id.clone());
             }),
-            None if user.kind == Kind::StatefulSet => drop(unknown_class.insert(id.clone())),
+            None if user.kind == Kind::StatefulSet => {
+                unknown_class.insert(id.clone());
+            }
             None => {}
         }
     }
@@ -94,7 +96,7 @@ fn classes_of<'a>(key: &ObjectKey, live: &'a LiveObject) -> impl Iterator<Item =
         Kind::StatefulSet => claim_templates(&live.value),
         _ => &[],
     };
-    specified.iter().map(|it| ClaimView(it).class_name().unwrap_or_default())
+    specified.iter().map(|claim| ClaimView(claim).class_name().unwrap_or_default())
 }
 
 /// For each StorageClass, one bound or pending PVC outside this stack that uses the class.

@@ -6,13 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tsinfra_model::k8s::object::{Kind, LABEL_TIER, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::PlanPurpose;
-use tsinfra_model::plan::actions::volume::held_claim_uid;
-use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Expect, Step, StepId, Until};
-use tsinfra_model::stack::Reclaim;
 
 use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::databases::database;
@@ -21,6 +17,7 @@ use crate::planner::facts::storage::claims::{
     DeletionEffect, KeepReason, {self},
 };
 use crate::planner::input::PlanInput;
+use crate::planner::rules::storage::reclaim;
 use crate::planner::steps::teardown::purge_volume::{
     DELETED, Purge, leftover_purge, retain_volume,
 };
@@ -43,24 +40,7 @@ pub fn keep_volume(
     why: &str,
 ) {
     let Some((volume, volume_live)) = claims::volume_of(input, live) else { return };
-    // In an apply, `reclaim_policy` sets the volumes of such a tier to `Retain` first.
-    let tier = live.label(LABEL_TIER).and_then(|tier| input.stack.storage.get(tier));
-    let is_patched = input.purpose() == PlanPurpose::Apply
-        && held_claim_uid(&volume_live.value).is_none()
-        && tier.is_some_and(|tier| {
-            tier.reclaim == Reclaim::Retain
-                && !tier.is_local()
-                && live.as_volume().class_name() == Some(&input.stack.storage_class(tier))
-        });
-    if volume_live.as_volume().reclaim_policy() == Some("Delete") && !is_patched {
-        let reason = format!(
-            "data loss: deleting this PVC would also delete volume {}, and {why}",
-            volume.name
-        );
-        let help =
-            format!("set persistentVolumeReclaimPolicy: Retain on {volume}, then plan again");
-        plan.findings.block(claim, Rule::Reclaim, reason, help);
-    }
+    plan.findings.merge(reclaim::check_kept_volume(input, claim, live, why));
     keep(plan, volume, volume_live, why);
 }
 
@@ -101,14 +81,13 @@ pub fn delete_departed_claim(
         (DeletionEffect::Kept(why), Some((volume, live))) => {
             keep(plan, volume, live, &format!("{why}, even for decommissioned members"));
         }
-        (DeletionEffect::Purged(volume, volume_live), _) => {
+        (DeletionEffect::Purged(..), _) => {
             // The volume must not change before its member is decommissioned.
-            let start = (after.clone(), expects.as_slice());
-            after.extend(retain_volume(input, plan, (claim, live), (volume, volume_live), start));
+            after.extend(retain_volume(input, plan, claim, live, after.clone(), &expects));
         }
         _ => {}
     }
-    let mut step = deletion(plan, (claim, live), DECOMMISSIONED, after);
+    let mut step = deletion(plan, claim, live, DECOMMISSIONED, after);
     if let (DeletionEffect::Kept(_), Some((volume, _))) | (&DeletionEffect::Purged(volume, _), _) =
         (&fate, volume)
     {
@@ -180,13 +159,12 @@ pub fn delete_claims(
                     keep(plan, volume, live, &format!("{why}, and the volume is bound to a PVC"));
                 }
             }
-            DeletionEffect::NoData => delete(plan, (key, live), NO_VOLUME, stopped.clone()),
+            DeletionEffect::NoData => delete(plan, key, live, NO_VOLUME, stopped.clone()),
             DeletionEffect::Purged(volume, volume_live) => {
                 let mut after = stopped.clone();
-                let start = (BTreeSet::new(), &[][..]);
-                after.extend(retain_volume(input, plan, (key, live), (volume, volume_live), start));
+                after.extend(retain_volume(input, plan, key, live, BTreeSet::new(), &[]));
                 let until = Until::Released { claim: (*key).clone(), volume: volume.clone() };
-                let step = deletion(plan, (key, live), DELETED, after);
+                let step = deletion(plan, key, live, DELETED, after);
                 plan.add_step(delete_id(key), Step { until, ..step });
                 purges.push(Purge::new((*key).clone(), live.uid(), volume, volume_live));
             }

@@ -1,4 +1,4 @@
-//! Helpers that delete or keep a single object.
+//! Helpers that delete, keep or label a single object.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ pub fn keep(plan: &mut PlanDraft, key: &ObjectKey, live: &LiveObject, because: &
     let mut summary = describe(key, live);
     // Manual cleanup requires the location of the data.
     if let Some(VolumeDirectory { path, nodes }) =
-        VolumeDirectory::from_volume(&live.value).filter(|it| !it.nodes.is_empty())
+        VolumeDirectory::from_volume(&live.value).filter(|directory| !directory.nodes.is_empty())
     {
         summary = format!("{summary} at {path} on {}", nodes.join(", "));
     }
@@ -56,8 +56,15 @@ pub fn expect_same(key: &ObjectKey, live: &LiveObject) -> Expect {
     Expect::Unchanged { object: key.clone(), uid: live.uid().to_owned(), digest: String::new() }
 }
 
+/// The action that sets one label of an object, or removes the label if `value` is `None`.
+pub fn set_label(key: &ObjectKey, live: &LiveObject, name: &str, value: Option<&str>) -> Action {
+    let labels = [(name.to_owned(), value.map(str::to_owned))].into();
+    Action::Relabel { object: key.clone(), uid: live.uid().to_owned(), labels }
+}
+
 pub fn delete_step(
-    (key, live): (&ObjectKey, &LiveObject),
+    key: &ObjectKey,
+    live: &LiveObject,
     because: &str,
     after: BTreeSet<StepId>,
 ) -> Step {
@@ -70,30 +77,26 @@ pub fn delete_step(
 /// Adds the change and the step that delete an object.
 pub fn delete(
     plan: &mut PlanDraft,
-    object: (&ObjectKey, &LiveObject),
+    key: &ObjectKey,
+    live: &LiveObject,
     because: &str,
     after: BTreeSet<StepId>,
 ) {
-    let step = deletion(plan, object, because, after);
-    plan.add_step(delete_id(object.0), step);
+    let step = deletion(plan, key, live, because, after);
+    plan.add_step(delete_id(key), step);
 }
 
 /// Records the deletion of an object as a change. Returns the step, for the caller to complete and add.
 #[must_use]
 pub fn deletion(
     plan: &mut PlanDraft,
-    (key, live): (&ObjectKey, &LiveObject),
+    key: &ObjectKey,
+    live: &LiveObject,
     because: &str,
     after: BTreeSet<StepId>,
 ) -> Step {
-    let change = Change {
-        operation: ChangeOperation::Delete,
-        reason: because.to_owned(),
-        summary: describe(key, live),
-        fields: Vec::new(),
-    };
-    let step = delete_step((key, live), because, after);
-    plan.changes.insert(key.clone(), change);
+    plan.record(key, ChangeOperation::Delete, because, describe(key, live));
+    let step = delete_step(key, live, because, after);
     // An interrupted run has deleted it already, so it can disappear at any moment.
     if key.kind == Kind::PersistentVolume && live.is_terminating() {
         Step {
@@ -111,7 +114,8 @@ pub fn deletion(
 /// `decommissioned`, the precondition that the member has left the database.
 pub fn force_delete_pod(
     plan: &mut PlanDraft,
-    (pod, live): (&ObjectKey, &LiveObject),
+    pod: &ObjectKey,
+    live: &LiveObject,
     because: &str,
     decommissioned: Expect,
     after: BTreeSet<StepId>,

@@ -12,11 +12,6 @@ use tsinfra_model::plan::region_impact::{MoveSummary, RegionMove};
 use crate::planner::facts::databases::regions::{RegionContext, count};
 use crate::planner::facts::membership::durations::migration_speed;
 
-/// Schedules moves in rounds, with up to `at_once` concurrent transfers per member.
-pub fn schedule(layout: &Layout, moves: &[ReplicaMove], at_once: u32) -> Rounds {
-    Rounds::concurrent(layout, moves, at_once)
-}
-
 /// Schedules the moves off leaving members. Members drain one at a time, with one transfer at a time.
 pub fn schedule_sequentially(moves: &[ReplicaMove]) -> Rounds {
     let mut order: Vec<usize> = (0..moves.len()).collect();
@@ -28,7 +23,8 @@ pub fn summarize_moves(
     context: &RegionContext<'_>,
     layout: &Layout,
     goal: PlacementGoal,
-    (outcome, schedule): (&PlacementOutcome, &Rounds),
+    outcome: &PlacementOutcome,
+    schedule: &Rounds,
 ) -> MoveSummary {
     let replica_map = context.replica_map;
     let mut round_of = vec![0; outcome.moves.len()];

@@ -47,12 +47,11 @@ fn partial_impact(
     full_impact: &RegionImpact,
     full_plan_moves: &BTreeMap<String, usize>,
 ) -> Option<RegionImpact> {
-    let cluster = input.desired.clusters.get(name)?;
+    let cluster = input.model.cluster(name)?;
     let Some(ReplicaMapView::Available(replica_map)) = input.observed.replica_maps.get(name) else {
         return None;
     };
-    let (replica_map, mut joining, mut departing) =
-        expected_layout(input, (name, cluster), replica_map);
+    let (replica_map, mut joining, mut departing) = expected_layout(input, cluster, replica_map);
     let all = (joining.len(), departing.len());
     let (added, removed) = (plan.joining_members(), plan.departing_members());
     joining.retain(|(address, _)| added.contains(address));

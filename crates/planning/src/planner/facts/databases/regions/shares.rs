@@ -42,7 +42,7 @@ pub struct PlannedMoves {
 
 impl PlannedMoves {
     /// Returns the region groups that the moves put on fewer nodes or zones, or might if a member's location is unknown.
-    pub fn closer(&self, locations: &Locations) -> SeparationLoss {
+    pub fn separation_losses(&self, locations: &Locations) -> SeparationLoss {
         let mut closer = SeparationLoss::from_moves(&self.layout, &self.outcome.moves);
         let groups = self.outcome.moves.iter().map(|one| one.group).collect();
         locations

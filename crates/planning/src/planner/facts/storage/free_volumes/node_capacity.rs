@@ -7,6 +7,7 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::stack::{Pool, Storage, Tier};
 
 use crate::desired::{DesiredPool, preparation};
+use crate::model::pool::PoolModel;
 use crate::planner::facts::objects::nodes::NodeRejection;
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::facts::storage::free_volumes::available::{
@@ -14,7 +15,6 @@ use crate::planner::facts::storage::free_volumes::available::{
 };
 use crate::planner::facts::storage::free_volumes::spread::{PoolSpread, limit_to_spread_key};
 use crate::planner::input::PlanInput;
-use crate::planner::model::pool::PoolModel;
 
 pub fn local_volumes<'a>(input: &PlanInput<'a>, pool: &'a Pool) -> Vec<&'a Storage> {
     free_volumes::local_storage(input, pool).map(|(storage, _)| storage).collect()
@@ -36,9 +36,7 @@ pub fn capacity_without<'a>(
     pool: &DesiredPool,
     without: &BTreeSet<ObjectKey>,
 ) -> usize {
-    let Some(pool) = input.model.pool(&pool.stateful_set) else {
-        return 0;
-    };
+    let Some(pool) = input.model.pool(&pool.stateful_set) else { return 0 };
     let free = |input: &PlanInput<'a>, tier: &Tier| {
         let mut free = free_volumes::free(input, tier);
         free.retain(|volume| !without.contains(*volume));
@@ -55,10 +53,10 @@ pub fn has_all_volumes_on_node(input: &PlanInput<'_>, declared: &Pool, volume: &
     let desired_volume = input.desired.objects.get(volume);
     let node = desired_volume
         .and_then(|desired_volume| preparation::directory(&desired_volume.manifest))
-        .map(|it| it.node);
+        .map(|directory| directory.node);
     let all = group_by_node(input, &local, &|input, tier| {
         let mut all = free_volumes::recyclable(input, tier);
-        all.retain(|key| input.consents.contains(&key.to_string()));
+        all.retain(|key| input.has_consent(key));
         all.extend(free_volumes::unused(input, tier));
         all
     });
@@ -89,8 +87,12 @@ impl<'a> NodeCapacity<'a> {
         let (mut unschedulable, mut accepted) = (BTreeMap::new(), BTreeMap::new());
         for (node, slots) in &stock.slots {
             match available::why_unschedulable(input, pool.declared, node) {
-                Some(why) => drop(unschedulable.insert(node.clone(), why)),
-                None => drop(accepted.insert(node.clone(), *slots)),
+                Some(why) => {
+                    unschedulable.insert(node.clone(), why);
+                }
+                None => {
+                    accepted.insert(node.clone(), *slots);
+                }
             }
         }
         if let Some(spread) = PoolSpread::for_pool(input, pool) {

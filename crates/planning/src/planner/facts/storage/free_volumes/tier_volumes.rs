@@ -6,6 +6,7 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::Tier;
 
+use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::dead_member;
 use crate::planner::facts::objects::nodes;
 use crate::planner::facts::storage::free_volumes::{
@@ -13,7 +14,6 @@ use crate::planner::facts::storage::free_volumes::{
 };
 use crate::planner::facts::storage::{directories, recycling};
 use crate::planner::input::PlanInput;
-use crate::planner::model::pool::PoolModel;
 
 /// The volumes of a tier, and the PVCs that need one.
 pub struct TierVolumes<'a> {
@@ -45,7 +45,10 @@ impl<'a> TierVolumes<'a> {
                         released.push(key);
                     }
                     Some(claim) if dead_member::is_volume_discarded(input, &claim) => {}
-                    claim => drop(claim.map(|claim| needed.remove(&claim))),
+                    Some(claim) => {
+                        needed.remove(&claim);
+                    }
+                    None => {}
                 },
                 Some((_, "Released" | "Failed")) => released.push(key),
                 // `rules::directories` reports missing nodes for volumes that do not exist yet.
@@ -73,8 +76,7 @@ impl<'a> TierVolumes<'a> {
     pub fn recycled(&self, input: &PlanInput<'_>, tier: &Tier) -> Vec<&'a ObjectKey> {
         let mut consented = self.released.clone();
         consented.retain(|key| {
-            input.consents.contains(&key.to_string())
-                && recycling::why_not_wipeable(input, tier, key).is_none()
+            input.has_consent(key) && recycling::why_not_wipeable(input, tier, key).is_none()
         });
         if consented.is_empty() {
             return consented;
@@ -106,7 +108,7 @@ impl<'a> TierVolumes<'a> {
 }
 
 /// Returns whether the PVC in a volume's `claimRef` was deleted or re-created.
-pub fn is_claim_gone(input: &PlanInput<'_>, claim: &ObjectKey, volume: &LiveObject) -> bool {
+fn is_claim_gone(input: &PlanInput<'_>, claim: &ObjectKey, volume: &LiveObject) -> bool {
     let live = input.observed.objects.get(claim);
     live.is_none_or(|live| volume.as_volume().claim_uid() != Some(live.uid()))
 }
