@@ -48,9 +48,7 @@ fn all_operations() -> Vec<TrialOperation> {
     let stack_operations = |path: &std::path::PathBuf| {
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let text = std::fs::read_to_string(path).expect("a stack");
-        let module = |path: &std::path::Path| {
-            std::fs::read_to_string(path).map_err(|error| error.to_string())
-        };
+        let module = |path: &std::path::Path| Ok(std::fs::read_to_string(path)?);
         let surroundings =
             ReadContext { dir: folder.into(), read: &module, fetch: &no_fetch, inputs: Vec::new() };
         let stack = tsinfra::language::read_with(&name, &text, &surroundings);

@@ -154,7 +154,8 @@ async fn read_effective_settings(
         operation: "reading the database's settings".to_owned(),
         cause,
     };
-    match world.access_data(&DataRequest::Query(database, &statement)).await.map_err(failed)? {
+    let response = world.access_data(&DataRequest::Query(database, &statement)).await;
+    match response.map_err(|error| failed(error.to_string()))? {
         DataResponse::Query(answer) => {
             engine.read_effective_settings(&answer).map_err(|error| failed(error.to_string()))
         }

@@ -14,6 +14,7 @@ pub mod local_port;
 mod port_forward;
 
 use std::cell::OnceCell;
+use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -132,9 +133,8 @@ impl World for LiveWorld {
         database::diagnose_drain(self.api().await.ok()?, scope, id).await
     }
 
-    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
-        let api = self.api().await.map_err(|error| error.to_string())?;
-        database::access(api, request).await.map_err(|error| error.to_string())
+    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, Box<dyn Error>> {
+        Ok(database::access(self.api().await?, request).await?)
     }
 
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), WriteError> {

@@ -32,6 +32,7 @@ use crate::plan::step::StepId;
 use crate::plan::{Plan, PlanPurpose};
 use crate::survey::PlanError;
 use crate::world::World;
+use crate::world::records::RecordError;
 
 /// The most follow-up plans of a maintenance task. `vacate` needs one for each member on local volumes, and a node runs 110 pods.
 const MAINTENANCE_PLANS_MAX: usize = 110;
@@ -58,7 +59,7 @@ pub enum ReconcileEvent<'a> {
         is_complete: bool,
     },
     /// The history could not be written. Holds the reason.
-    NotRecorded(&'a str),
+    NotRecorded(&'a RecordError),
     /// Planning again after an apply found nothing left to do. Holds the new, empty plan.
     Converged(&'a Plan),
     /// The plan was applied, but planning again to check for remaining changes failed.

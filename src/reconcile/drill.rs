@@ -47,9 +47,8 @@ impl DrillRequest<'_> {
 pub enum DrillError {
     #[error(transparent)]
     Plan(#[from] PlanError),
-    /// Holds the name of a local tier that the cluster uses.
-    #[error("a drill needs directories for its copy of the local tier `{0}`")]
-    NoDrillPath(String),
+    #[error(transparent)]
+    NoDrillPath(#[from] scratch::NoDrillPath),
     /// Holds the ID that was requested, if any.
     #[error("the repository has no backup {}", .0.as_deref().unwrap_or("to restore"))]
     NoBackup(Option<String>),
@@ -103,7 +102,7 @@ impl Reconciler<'_> {
         let Some(declared) = stack.clusters.get(&backup.cluster) else {
             return Ok(ReconcileEnd::Refused);
         };
-        scratch::stack(stack, backup, declared, None).map_err(DrillError::NoDrillPath)?;
+        scratch::stack(stack, backup, declared, None)?;
         match self.refresh_backups(original, backup).await? {
             ReconcileEnd::Complete => {}
             end => return Ok(end),
@@ -113,10 +112,7 @@ impl Reconciler<'_> {
             cache::read(stack, &survey.observed, backup).into_iter().map(|backup| backup.id);
         let id = ids.rfind(|id| drill.id.as_ref().is_none_or(|wanted| wanted == id));
         let id = id.ok_or_else(|| DrillError::NoBackup(drill.id.clone()))?;
-        let copy = |cluster: &Cluster| {
-            scratch::stack(stack, backup, cluster, Some(id.clone()))
-                .map_err(DrillError::NoDrillPath)
-        };
+        let copy = |cluster: &Cluster| scratch::stack(stack, backup, cluster, Some(id.clone()));
         let (changed, current) = (copy(declared)?, copy(&as_running(declared, &survey))?);
         let consents = scratch::consents(original.planning.consents, declared, &changed);
         let planning = PlanRequest { consents: &consents, ..original.planning.clone() };

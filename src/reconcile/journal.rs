@@ -10,7 +10,7 @@ use crate::inventory::history::{CommandKind, History, RunEntry, RunResult};
 use crate::plan::{Plan, saved};
 use crate::stack::{Repair, Stack};
 use crate::wording::{count, seconds};
-use crate::world::records::StackRecords;
+use crate::world::records::{RecordError, StackRecords};
 
 /// The commands that neither change the stack nor withdraw the approval of an earlier run.
 const NEUTRAL_COMMANDS: [CommandKind; 4] =
@@ -72,7 +72,7 @@ impl<'a> RunJournal<'a> {
     }
 
     /// Records the result. Does nothing if the run never began.
-    pub async fn end(&self, end: &ReconcileEnd, detail: &str) -> Result<(), String> {
+    pub async fn end(&self, end: &ReconcileEnd, detail: &str) -> Result<(), RecordError> {
         let Some(began) = self.began.get() else { return Ok(()) };
         let took = self.records.world.elapsed().saturating_sub(began).as_secs();
         let (result, reason) = match end {
@@ -114,7 +114,7 @@ impl<'a> RunJournal<'a> {
         saved
     }
 
-    async fn save(&self) -> Result<(), String> {
+    async fn save(&self) -> Result<(), RecordError> {
         let entry = self.entry.borrow().clone();
         let id = self.records.update(|history: &mut History| history.record(entry.clone())).await?;
         self.entry.borrow_mut().id = id.unwrap_or_default();
@@ -154,7 +154,7 @@ pub fn unfinished<'h>(
 pub async fn unfinished_plans(
     records: StackRecords<'_>,
     (stack, digest): (&Stack, &str),
-) -> Result<Vec<(Repair, Plan)>, String> {
+) -> Result<Vec<(Repair, Plan)>, RecordError> {
     let history: History = records.read().await?;
     let control: Control =
         if stack.unattended.is_some() { records.read().await? } else { Control::default() };

@@ -24,7 +24,7 @@ use crate::observed::LiveObject;
 use crate::plan::invocation::Invocation;
 use crate::stack::{Stack, Target};
 use crate::world::pause;
-use crate::world::records::StackRecords;
+use crate::world::records::{RecordError, StackRecords};
 
 /// Delivers a message to the people on call.
 #[async_trait::async_trait(?Send)]
@@ -72,9 +72,11 @@ pub struct UnattendedReport {
 pub enum UnattendedError {
     #[error("the stack has no unattended runs: {0} does not exist")]
     NotInstalled(String),
+    #[error("the stack has no state. Run `tsinfra apply`")]
+    NoState,
     /// The run could not read or write its own records.
-    #[error("{0}")]
-    Records(String),
+    #[error(transparent)]
+    Records(#[from] RecordError),
 }
 
 /// What one run has done and found so far.
@@ -91,8 +93,7 @@ impl UnattendedRun<'_> {
 
     async fn cron_job(&self) -> Result<LiveObject, UnattendedError> {
         let key = cron_job_key(self.namespace, self.stack);
-        let [cron_job] =
-            self.records().get([key.clone()]).await.map_err(UnattendedError::Records)?;
+        let [cron_job] = self.records().get([key.clone()]).await.map_err(RecordError::Read)?;
         cron_job.ok_or_else(|| UnattendedError::NotInstalled(key.to_string()))
     }
 
@@ -125,7 +126,7 @@ impl UnattendedRun<'_> {
     }
 
     fn installation(&self, cron_job: &LiveObject) -> Result<Installation, Skip> {
-        let stored = stored_stack(cron_job).map_err(Skip::Failed)?;
+        let stored = stored_stack(cron_job)?;
         let stack = Stack { target: self.target.clone(), ..stored };
         if (stack.name.as_str(), stack.namespace.as_str()) != (self.stack, self.namespace) {
             let why = "the CronJob was copied from another stack or namespace";
@@ -196,10 +197,7 @@ impl UnattendedRun<'_> {
                 Some(Heartbeat { at: now, summary: summary.clone(), checked_after });
             control.clone()
         };
-        let control =
-            records.update(beat).await.map_err(UnattendedError::Records)?.ok_or_else(|| {
-                UnattendedError::Records("the stack has no state. Run `tsinfra apply`".to_owned())
-            })?;
+        let control = records.update(beat).await?.ok_or(UnattendedError::NoState)?;
         let control = self.announce(control, now).await?;
         let active = control.attention.into_values().filter(|cause| cause.is_active);
         Ok(UnattendedReport { summary, attention: active.map(|cause| cause.message).collect() })
@@ -232,7 +230,7 @@ impl UnattendedRun<'_> {
                 }
                 control.clone()
             };
-            let marked = self.records().update(mark).await.map_err(UnattendedError::Records)?;
+            let marked = self.records().update(mark).await?;
             control = marked.unwrap_or(control);
         }
         Ok(control)

@@ -127,9 +127,9 @@ pub(crate) fn with_modules(text: &str, inputs: Vec<ExternalInput>) -> Result<Sta
     let parts = parts.filter_map(|part| part.split_once('\n'));
     let parts = parts.map(|(folder, text)| (Path::new(folder.trim()).join("module.toml"), text));
     let files: BTreeMap<PathBuf, &str> = parts.collect();
-    let read = |path: &Path| -> Result<String, String> {
+    let read = |path: &Path| {
         let text = files.get(path).map(|text| (*text).to_owned());
-        text.ok_or_else(|| format!("there is no file {}", path.display()))
+        text.ok_or_else(|| format!("there is no file {}", path.display()).into())
     };
     language::read_with(
         "stack.toml",

@@ -114,7 +114,10 @@ fn file_that_vanishes_fails_the_upload() {
         format!("#!/bin/sh\nrm files/1/2\nexec {} \"$@\"\n", worker.path("bin/restic").display());
     fs::write(worker.path("wrappers/restic"), wrapper).unwrap();
     fs::set_permissions(worker.path("wrappers/restic"), fs::Permissions::from_mode(0o755)).unwrap();
-    assert_eq!(restic::uploaded(&worker.upload()), Err("restic uploaded 2 of 3 files".to_owned()));
+    assert_eq!(
+        restic::uploaded(&worker.upload()).unwrap_err().to_string(),
+        "restic uploaded 2 of 3 files"
+    );
 }
 
 /// Neither the new pod's host name nor the new links' ctime makes restic read a file again.

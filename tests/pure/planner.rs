@@ -111,7 +111,7 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
 fn stack(text: &str) -> Stack {
     // Resolves paths from `stacks/`, so that the stack can use the shipped modules.
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("stacks");
-    let module = |path: &Path| std::fs::read_to_string(path).map_err(|error| error.to_string());
+    let module = |path: &Path| Ok(std::fs::read_to_string(path)?);
     let surroundings =
         ReadContext { dir: folder, read: &module, fetch: &no_fetch, inputs: Vec::new() };
     let stack = language::read_with("stack.toml", text, &surroundings);

@@ -51,7 +51,7 @@ fn text(path: &Path) -> String {
 
 /// Parses a stack as if it were in `stacks/`, so that it can use the modules there.
 fn read_bytes(name: &str, bytes: &[u8]) -> Result<Stack, StackErrors> {
-    let module = |path: &Path| fs::read_to_string(path).map_err(|error| error.to_string());
+    let module = |path: &Path| Ok(fs::read_to_string(path)?);
     let surroundings = ReadContext {
         dir: repo_path("stacks"),
         read: &module,

@@ -262,7 +262,8 @@ impl Inventory {
     pub fn from_config_map(config_map: &Value) -> Result<Self, InventoryError> {
         let entry = |section: &str, key: &str| config_map.get(section)?.get(key)?.as_str();
         let text = match entry("binaryData", COMPRESSED_STATE_KEY) {
-            Some(packed) => compression::decompress(packed).map_err(InventoryError::Corrupt)?,
+            Some(packed) => compression::decompress(packed)
+                .map_err(|error| InventoryError::Corrupt(error.to_string()))?,
             None => entry("data", STATE_KEY).ok_or(InventoryError::Missing)?.as_bytes().to_vec(),
         };
         let opened = sealed::open(&text, INVENTORY_FORMAT)?;

@@ -350,11 +350,11 @@ impl ReplicaMapView {
     }
 }
 
-impl From<Result<ReplicaMap, String>> for ReplicaMapView {
-    fn from(result: Result<ReplicaMap, String>) -> Self {
+impl<E: ToString> From<Result<ReplicaMap, E>> for ReplicaMapView {
+    fn from(result: Result<ReplicaMap, E>) -> Self {
         match result {
             Ok(replicas) => Self::Available(replicas.into()),
-            Err(why) => Self::Unavailable { why },
+            Err(error) => Self::Unavailable { why: error.to_string() },
         }
     }
 }

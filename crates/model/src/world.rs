@@ -6,6 +6,7 @@
 pub mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -43,8 +44,11 @@ pub trait World {
     }
 
     /// Serves a request of a backup, a restore or a comparison of replicas. After an error, the request may have taken effect in part.
-    async fn access_data(&self, _request: &DataRequest<'_>) -> Result<DataResponse, String> {
-        Err("this target does not support backups".to_owned())
+    async fn access_data(
+        &self,
+        _request: &DataRequest<'_>,
+    ) -> Result<DataResponse, Box<dyn Error>> {
+        Err("this target does not support backups".into())
     }
 
     /// Creates or replaces the stack's state.
@@ -273,7 +277,7 @@ macro_rules! delegate_world {
     (@ access_data $to:tt) => {
         $crate::delegate_world!(# $to access_data<'a, 'b>(
             request: &'a $crate::backup::request::DataRequest<'b>
-        ) -> Result<$crate::backup::request::DataResponse, String>);
+        ) -> Result<$crate::backup::request::DataResponse, Box<dyn std::error::Error>>);
     };
     (@ save_inventory $to:tt) => {
         $crate::delegate_world!(# $to save_inventory<'a>(

@@ -46,6 +46,7 @@ mod observe;
 mod store;
 
 use std::cell::{Ref, RefCell};
+use std::error::Error;
 use std::future::poll_fn;
 use std::path::Path;
 use std::task::Poll;
@@ -449,9 +450,9 @@ impl World for Sandbox {
         Ok(matches!(action, Action::Execute { .. }).then_some(StepOutput::StatementAccepted))
     }
 
-    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
+    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, Box<dyn Error>> {
         self.transfer(self, request).await;
-        self.serve(request).map_err(|error| error.to_string())
+        Ok(self.serve(request)?)
     }
 
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), WriteError> {

@@ -75,7 +75,7 @@ pub(crate) fn run(options: &UnattendedOptions, env: &CommandEnv) -> Result<Exit,
     })?;
     let UnattendedReport { summary, attention } = result.map_err(|error| match error {
         UnattendedError::NotInstalled(_) => not_installed(&error.to_string(), &invocation),
-        UnattendedError::Records(why) => CommandError::without_help(why),
+        UnattendedError::NoState | UnattendedError::Records(_) => CommandError::without_help(error),
     })?;
     let summary = invocation.expand_commands(&summary);
     let attention: Vec<String> =

@@ -3,8 +3,10 @@
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::io;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use crate::cli::exit::CommandError;
 use crate::cli::input::file::{PLAN_BYTES_MAX, bytes, digest_of, without_bom};
@@ -74,7 +76,7 @@ pub(crate) fn read_argument(path: &Path) -> Result<Vec<u8>, CommandError> {
         );
     }
     let mut bytes = Vec::new();
-    let read = std::io::stdin().lock().take(PLAN_BYTES_MAX + 1).read_to_end(&mut bytes);
+    let read = io::stdin().lock().take(PLAN_BYTES_MAX + 1).read_to_end(&mut bytes);
     read.map_err(|error| {
         CommandError::without_help(format!("cannot read standard input: {error}"))
     })?;
@@ -114,7 +116,11 @@ fn parse_stack(
     // Cache each module's text, so that the digest covers exactly what was parsed.
     let texts = RefCell::new(BTreeMap::new());
     let read = |path: &Path| {
-        texts.borrow_mut().entry(path.to_owned()).or_insert_with(|| read_module(path)).clone()
+        Ok(texts
+            .borrow_mut()
+            .entry(path.to_owned())
+            .or_insert_with(|| read_module(path))
+            .clone()?)
     };
     let modules = ModuleCache::new(&directory_of(path));
     let fetch = |remote: &RemoteModule| Ok(modules.fetch(remote)?);
@@ -157,25 +163,28 @@ pub(crate) fn directory_of(path: &Path) -> PathBuf {
     path.parent().map(Path::to_path_buf).unwrap_or_default()
 }
 
-pub(crate) fn read_module(path: &Path) -> Result<String, String> {
-    let display_path = path.display();
-    let bytes = match std::fs::metadata(path) {
-        Ok(file) if file.len() > language::FILE_BYTES_MAX as u64 => {
-            return Err(format!(
-                "{display_path} exceeds the limit of {} bytes",
-                language::FILE_BYTES_MAX
-            ));
-        }
-        Ok(_) => std::fs::read(path),
-        Err(error) => Err(error),
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum ModuleFileError {
+    #[error("{0} exceeds the limit of {max} bytes", max = language::FILE_BYTES_MAX)]
+    TooLarge(PathBuf),
+    #[error("file {0} does not exist")]
+    NotFound(PathBuf),
+    #[error("{0}: {1}")]
+    Io(PathBuf, Rc<io::Error>),
+    #[error("{0} is not valid UTF-8")]
+    NotUtf8(PathBuf),
+}
+
+pub(crate) fn read_module(path: &Path) -> Result<String, ModuleFileError> {
+    let unreadable = |error: io::Error| match error.kind() {
+        io::ErrorKind::NotFound => ModuleFileError::NotFound(path.into()),
+        _ => ModuleFileError::Io(path.into(), error.into()),
     };
-    let bytes = bytes.map_err(|error| match error.kind() {
-        std::io::ErrorKind::NotFound => format!("file {display_path} does not exist"),
-        _ => format!("{display_path}: {error}"),
-    })?;
-    encoding::decode(&bytes)
-        .map(Cow::into_owned)
-        .map_err(|_| format!("{display_path} is not valid UTF-8"))
+    if std::fs::metadata(path).map_err(unreadable)?.len() > language::FILE_BYTES_MAX as u64 {
+        return Err(ModuleFileError::TooLarge(path.into()));
+    }
+    let bytes = std::fs::read(path).map_err(unreadable)?;
+    encoding::decode(&bytes).map(Cow::into_owned).map_err(|_| ModuleFileError::NotUtf8(path.into()))
 }
 
 /// Converts the cluster, namespace and input options back to arguments, to repeat in the commands that messages suggest.

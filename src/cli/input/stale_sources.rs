@@ -65,7 +65,7 @@ fn has_digest(file: &Path, text: &[u8], digest: &str) -> bool {
     let fetch = |remote: &RemoteModule| Ok(modules.fetch(remote)?);
     let context = ReadContext {
         dir: directory,
-        read: &source::read_module,
+        read: &|path| Ok(source::read_module(path)?),
         fetch: &fetch,
         inputs: Vec::new(),
     };

@@ -52,7 +52,9 @@ pub(crate) fn run(options: &ImagesOptions, env: &CommandEnv) -> Result<Exit, Com
             None => (None, None),
             Some(Ok(true)) => (Some("found"), None),
             Some(Ok(false)) => (Some("missing"), None),
-            Some(Err(reason)) => (Some("unknown"), Some(truncate(reason, REASON_MAX))),
+            Some(Err(error)) => {
+                (Some("unknown"), Some(truncate(&error.to_string(), REASON_MAX).into_owned()))
+            }
         };
         if options.json {
             entries.push(json!({
@@ -69,7 +71,7 @@ pub(crate) fn run(options: &ImagesOptions, env: &CommandEnv) -> Result<Exit, Com
     }
     Ok(if results.iter().any(Result::is_err) {
         Exit::Error
-    } else if results.contains(&Ok(false)) {
+    } else if results.iter().any(|result| matches!(result, Ok(false))) {
         Exit::Changes
     } else {
         Exit::Success

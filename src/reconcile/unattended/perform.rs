@@ -150,7 +150,7 @@ impl UnattendedRun<'_> {
     }
 
     async fn update(&self, change: impl Fn(&mut Control)) -> Result<(), Skip> {
-        let written = self.records().update(change).await.map_err(Skip::Failed)?;
+        let written = self.records().update(change).await?;
         written.ok_or_else(|| Skip::Failed("the stack has no state".to_owned()))
     }
 }

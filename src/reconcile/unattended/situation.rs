@@ -97,7 +97,7 @@ impl Situation {
             .collect();
         survey.observed.usage =
             world.observe(&ReadScope { mounts, ..ReadScope::default() }).await?.usage;
-        let history: History = records.read().await.map_err(Skip::Failed)?;
+        let history: History = records.read().await?;
         // The observations of an apply's intermediate state would cause false alerts.
         if Self::check_may_act(records, installation).await?.1 != lease {
             return Err(Skip::Yielded("Another command ran during the check.".to_owned()));
@@ -150,9 +150,8 @@ impl Situation {
             StackLock::key(namespace, stack),
             cron_job_key(namespace, stack),
         ];
-        let [control, lease, cron_job] = records.get(keys).await.map_err(Skip::Failed)?;
-        let control = Control::from_config_map(control.as_ref().map(|live| &*live.value))
-            .map_err(Skip::Failed)?;
+        let [control, lease, cron_job] = records.get(keys).await?;
+        let control = Control::from_config_map(control.as_ref().map(|live| &*live.value))?;
         // Clocks may differ, so this only saves a wait. Taking the lock does not depend on any clock.
         let is_alive = |lock: &StackLock| {
             world.now().abs_diff(crate::backup::unix_seconds(&lock.renewed))

@@ -88,8 +88,15 @@ fn expansion_requires_unchanged_claim() {
     assert_eq!(patch_for(&live("u", "v", "20Gi")), Ok(Some(patch)));
     assert_eq!(patch_for(&live("u", "v", "40Gi")), Ok(None));
     assert_eq!(patch_for(&live("u", "v", "50Gi")), Ok(None));
-    assert!(patch_for(&live("w", "v", "20Gi")).unwrap_err().contains("replaced by a new object"));
-    assert!(patch_for(&live("u", "w", "20Gi")).unwrap_err().contains("a different volume"));
+    assert!(
+        patch_for(&live("w", "v", "20Gi"))
+            .unwrap_err()
+            .to_string()
+            .contains("replaced by a new object")
+    );
+    assert!(
+        patch_for(&live("u", "w", "20Gi")).unwrap_err().to_string().contains("a different volume")
+    );
 }
 
 #[test]
@@ -99,7 +106,13 @@ fn orphaning_requires_unchanged_stateful_set() {
     assert!(
         check_orphan(&set(), &live("w", 4), "u", 4)
             .unwrap_err()
+            .to_string()
             .contains("replaced by a new object")
     );
-    assert!(check_orphan(&set(), &live("u", 5), "u", 4).unwrap_err().contains("was modified"));
+    assert!(
+        check_orphan(&set(), &live("u", 5), "u", 4)
+            .unwrap_err()
+            .to_string()
+            .contains("was modified")
+    );
 }

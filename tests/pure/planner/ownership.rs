@@ -263,7 +263,7 @@ fn concurrent_adoption_makes_plan_stale() {
     };
     let live = world.sandbox.snapshot().get(object).unwrap().clone();
     let due = tsinfra::plan::actions::labels::relabel_patch(object, &live, uid, labels);
-    assert!(due.unwrap_err().contains("another stack"));
+    assert!(due.unwrap_err().to_string().contains("another stack"));
 }
 
 /// A cluster can only be forgotten as a whole.

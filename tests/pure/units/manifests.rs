@@ -13,6 +13,7 @@ fn stored() -> BackupManifest {
 
 fn reopen(manifest: &BackupManifest) -> Result<BackupManifest, String> {
     BackupManifest::decode(&manifest.encode().expect("a small manifest"))
+        .map_err(|error| error.to_string())
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn records_of_format_1_0_open() {
 fn edited_record_is_an_error() {
     let edited = include_str!("../../released/unattended-1.0.json").replace("disk swap", "x");
     let error = Control::from_config_map(Some(&stored(&edited))).unwrap_err();
-    assert!(error.contains("it was edited. Delete the ConfigMap"), "{error}");
+    assert!(error.to_string().contains("it was edited. Delete the ConfigMap"), "{error}");
 }
 
 proptest! {

@@ -43,10 +43,13 @@ fn invalid_windows_and_schedules_name_the_cause() {
         ("02:00-06:00 CEST", "unknown time zone `CEST`"),
         ("02:00-02:00 UTC", "starts and ends at the same time"),
     ] {
-        assert!(text.parse::<MaintenanceWindow>().unwrap_err().contains(cause), "{text}");
+        assert!(
+            text.parse::<MaintenanceWindow>().unwrap_err().to_string().contains(cause),
+            "{text}"
+        );
     }
     for (text, cause) in [("@daily", "5 fields"), ("0 0 30 2 *", "no date"), ("60 * * * *", "59")] {
-        assert!(text.parse::<CronSchedule>().unwrap_err().contains(cause), "{text}");
+        assert!(text.parse::<CronSchedule>().unwrap_err().to_string().contains(cause), "{text}");
     }
 }
 

@@ -1,6 +1,7 @@
 //! A view of one process's requests: it logs the actions, and enforces the Role of unattended runs.
 
 use std::cell::{Cell, RefCell};
+use std::error::Error;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -85,7 +86,7 @@ impl World for ObservedWorld<'_> {
         self.inner().perform(action).await
     }
 
-    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
+    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, Box<dyn Error>> {
         self.inner().access_data(request).await
     }
 

@@ -21,7 +21,7 @@ pub const FILE: &str = "module.toml";
 pub struct ReadContext<'a> {
     /// The base directory for relative module paths.
     pub dir: PathBuf,
-    pub read: &'a dyn Fn(&Path) -> Result<String, String>,
+    pub read: &'a dyn Fn(&Path) -> Result<String, Box<dyn Error>>,
     /// Fetches a remote module and returns its local directory.
     pub fetch: &'a dyn Fn(&RemoteModule) -> Result<PathBuf, Box<dyn Error>>,
     /// The input values set outside the stack file, such as with `--set`. For duplicate names, the last value wins.
@@ -35,8 +35,7 @@ pub fn no_fetch(_: &RemoteModule) -> Result<PathBuf, Box<dyn Error>> {
 impl ReadContext<'_> {
     /// Creates a context without files, network or inputs.
     pub fn none() -> ReadContext<'static> {
-        let read: &dyn Fn(&Path) -> Result<String, String> =
-            &|_| Err("modules require a stack that is read from a file".to_owned());
+        let read = &|_: &Path| Err("modules require a stack that is read from a file".into());
         ReadContext { dir: PathBuf::new(), read, fetch: &no_fetch, inputs: Vec::new() }
     }
 }
@@ -72,7 +71,8 @@ impl ModuleFiles {
                 pending.extend(sources(&normalized, &dir));
                 ModuleText { original: text, normalized }
             });
-            all.files.insert(dir, read.map_err(ModuleLoadError::Unreadable));
+            let read = read.map_err(|error| ModuleLoadError::Unreadable(error.to_string()));
+            all.files.insert(dir, read);
         }
         all
     }

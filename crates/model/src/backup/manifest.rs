@@ -59,35 +59,48 @@ pub struct RangeFingerprint {
     pub stable: StableFingerprint,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ManifestError {
+    #[error(
+        "the manifest exceeds {MANIFEST_BYTES_MAX} bytes, because the cluster has too many series"
+    )]
+    TooLarge,
+    #[error("{0}")]
+    Encoding(String),
+    #[error("the backup's manifest is corrupt: {0}")]
+    Corrupt(String),
+    #[error("the backup's manifest has format {0}. Upgrade tsinfra to restore this backup")]
+    UnsupportedFormat(Format),
+}
+
 impl BackupManifest {
     /// Returns the compressed manifest in Base64.
     ///
     /// # Errors
     /// The manifest is too large to be read again.
-    pub fn encode(&self) -> Result<String, String> {
-        let json = serde_json::to_vec(self).map_err(|error| error.to_string())?;
+    pub fn encode(&self) -> Result<String, ManifestError> {
+        let json =
+            serde_json::to_vec(self).map_err(|error| ManifestError::Encoding(error.to_string()))?;
         if json.len() as u64 > MANIFEST_BYTES_MAX {
-            return Err(format!(
-                "the manifest exceeds {MANIFEST_BYTES_MAX} bytes, because the cluster has too many series"
-            ));
+            return Err(ManifestError::TooLarge);
         }
         let mut compressed = Vec::new();
         let read =
             GzEncoder::new(json.as_slice(), Compression::fast()).read_to_end(&mut compressed);
-        read.map(|_| STANDARD.encode(compressed)).map_err(|error| error.to_string())
+        read.map(|_| STANDARD.encode(compressed))
+            .map_err(|error| ManifestError::Encoding(error.to_string()))
     }
 
     /// Reverses [`Self::encode`]. Line breaks are ignored.
     ///
     /// # Errors
-    /// Why the manifest is unreadable, as a clause.
-    pub fn decode(text: &str) -> Result<Self, String> {
+    /// The manifest is corrupt, or has a different major version.
+    pub fn decode(text: &str) -> Result<Self, ManifestError> {
         #[derive(Deserialize)]
         struct Versioned {
             format: Format,
         }
-        let invalid =
-            |error: &dyn std::fmt::Display| format!("the backup's manifest is corrupt: {error}");
+        let invalid = |error: &dyn std::fmt::Display| ManifestError::Corrupt(error.to_string());
         let compressed =
             STANDARD.decode(text.replace(['\n', '\r'], "")).map_err(|error| invalid(&error))?;
         let mut json = Vec::new();
@@ -97,9 +110,7 @@ impl BackupManifest {
         let Versioned { format } =
             serde_json::from_slice(&json).map_err(|error| invalid(&error))?;
         if format.major != MANIFEST_FORMAT.major {
-            return Err(format!(
-                "the backup's manifest has format {format}. Upgrade tsinfra to restore this backup"
-            ));
+            return Err(ManifestError::UnsupportedFormat(format));
         }
         let manifest: Self = serde_json::from_slice(&json).map_err(|error| invalid(&error))?;
         // These names become paths and arguments in a pod.

@@ -26,13 +26,15 @@ impl TransferProgress {
     }
 }
 
-/// Output of restic that cannot be parsed.
+/// Output of restic that is invalid or shows an incomplete upload.
 #[derive(Debug, thiserror::Error)]
 pub enum ResticOutputError {
     #[error("restic printed no valid summary: {0}")]
     Summary(serde_json::Error),
     #[error("restic printed no valid list of snapshots: {0}")]
     Snapshots(serde_json::Error),
+    #[error("restic uploaded {uploaded} of {expected} files")]
+    Incomplete { uploaded: u64, expected: String },
 }
 
 #[derive(Deserialize)]
@@ -60,12 +62,15 @@ pub fn snapshot_id(output: &str) -> Result<String, ResticOutputError> {
 ///
 /// # Errors
 /// The output is invalid, or restic has left out some files.
-pub fn uploaded(output: &str) -> Result<MemberFiles, String> {
+pub fn uploaded(output: &str) -> Result<MemberFiles, ResticOutputError> {
     let BackupReport { snapshot_id, total_files_processed, total_bytes_processed, data_added } =
-        report(output).map_err(|error| error.to_string())?;
+        report(output)?;
     let expected = output.lines().next().unwrap_or_default().trim();
     if expected != total_files_processed.to_string() {
-        return Err(format!("restic uploaded {total_files_processed} of {expected} files"));
+        return Err(ResticOutputError::Incomplete {
+            uploaded: total_files_processed,
+            expected: expected.to_owned(),
+        });
     }
     Ok(MemberFiles {
         snapshot: snapshot_id,

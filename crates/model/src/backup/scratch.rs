@@ -13,16 +13,21 @@ use crate::stack::{
     TlsSource,
 };
 
+/// Holds the name of a local tier that the cluster uses.
+#[derive(Debug, thiserror::Error)]
+#[error("a drill needs directories for its copy of the local tier `{0}`")]
+pub struct NoDrillPath(pub String);
+
 /// Returns the stack that restores the backup `id`, or the newest backup, into a copy of `cluster`.
 ///
 /// # Errors
-/// The name of a local tier, if the backup has no `drill_path`.
+/// The cluster uses a local tier, and the backup has no `drill_path`.
 pub fn stack(
     original: &Stack,
     backup: &BackupSpec,
     cluster: &Cluster,
     id: Option<String>,
-) -> Result<Stack, String> {
+) -> Result<Stack, NoDrillPath> {
     let hash =
         hex(&Sha256::digest(format!("{}/{}/{}", original.namespace, original.name, backup.name)));
     let name = format!("drill-{}", &hash[..6]);
@@ -31,8 +36,8 @@ pub fn stack(
     for tier in original.storage.values().filter(|tier| used.contains(&tier.name)) {
         let directory =
             backup.drill_path.as_ref().map(|path| format!("{path}/{name}-{}", tier.name));
-        storage
-            .insert(tier.name.clone(), relocate(tier, directory).ok_or_else(|| tier.name.clone())?);
+        let relocated = relocate(tier, directory).ok_or_else(|| NoDrillPath(tier.name.clone()))?;
+        storage.insert(tier.name.clone(), relocated);
     }
     let copy = Cluster {
         name: name.clone(),

@@ -1,6 +1,6 @@
 //! Compression of large states. A ConfigMap holds 1 MiB, which is the uncompressed state of about 4,000 members.
 
-use std::io::{Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -24,15 +24,13 @@ pub fn compress(text: &str) -> String {
 /// Reverses [`compress`].
 ///
 /// # Errors
-/// Returns a message if the input is corrupt or too large.
-pub fn decompress(compressed: &str) -> Result<Vec<u8>, String> {
-    let bytes = STANDARD.decode(compressed).map_err(|error| error.to_string())?;
+/// The input is corrupt or too large.
+pub fn decompress(compressed: &str) -> io::Result<Vec<u8>> {
+    let bytes = STANDARD.decode(compressed).map_err(io::Error::other)?;
     let mut text = Vec::new();
-    let read = GzDecoder::new(bytes.as_slice()).take(BYTES_MAX + 1).read_to_end(&mut text);
-    read.map_err(|error| error.to_string())?;
+    GzDecoder::new(bytes.as_slice()).take(BYTES_MAX + 1).read_to_end(&mut text)?;
     if text.len() as u64 > BYTES_MAX {
-        Err(format!("the uncompressed size exceeds {BYTES_MAX} bytes"))
-    } else {
-        Ok(text)
+        return Err(io::Error::other(format!("the uncompressed size exceeds {BYTES_MAX} bytes")));
     }
+    Ok(text)
 }

@@ -13,6 +13,15 @@ use crate::sealed::{
 /// The format version of the history and of the control record, which follows the same rules as that of the state.
 pub const RECORD_FORMAT: Format = Format { major: 1, minor: 1 };
 
+/// The reason why the record in the ConfigMap `name` cannot be parsed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnreadableRecord {
+    #[error("ConfigMap `{name}` is corrupt: {why}. Delete the ConfigMap to start a new one")]
+    Corrupt { name: String, why: String },
+    #[error("ConfigMap `{name}` has format {format}. Use a newer tsinfra")]
+    UnsupportedFormat { name: String, format: Format },
+}
+
 pub trait ClusterRecord: Default + Serialize + DeserializeOwned {
     /// The last part of the ConfigMap's name.
     const NAME: &'static str;
@@ -23,16 +32,14 @@ pub trait ClusterRecord: Default + Serialize + DeserializeOwned {
     }
 
     /// Parses the record. A missing ConfigMap is an empty record, but an unreadable one is an error.
-    fn from_config_map(config_map: Option<&Value>) -> Result<Self, String> {
+    fn from_config_map(config_map: Option<&Value>) -> Result<Self, UnreadableRecord> {
         let Some(config_map) = config_map else { return Ok(Self::default()) };
         let text = config_map["data"][format!("{}.json", Self::NAME)].as_str().unwrap_or_default();
         let name = config_map["metadata"]["name"].as_str().unwrap_or_default();
-        let corrupt = |why: &str| {
-            format!("ConfigMap `{name}` is corrupt: {why}. Delete the ConfigMap to start a new one")
-        };
+        let corrupt = |why: &str| UnreadableRecord::Corrupt { name: name.into(), why: why.into() };
         let opened = sealed::open(text.as_bytes(), RECORD_FORMAT).map_err(|error| match error {
             SealError::UnsupportedFormat(format) => {
-                format!("ConfigMap `{name}` has format {format}. Use a newer tsinfra")
+                UnreadableRecord::UnsupportedFormat { name: name.into(), format }
             }
             SealError::InvalidJson(why) => corrupt(&why),
             SealError::Unversioned | SealError::DigestMismatch => corrupt("it was edited"),

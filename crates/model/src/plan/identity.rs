@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use db_engine::engine::{MemberState, Topology};
 use serde_json::{Value, json};
 
+use super::actions::ObjectChanged;
 use crate::k8s::object::{ANNOTATION_DATABASE, ANNOTATION_MEMBER, LABEL_STACK, ObjectKey};
 use crate::k8s::views::ObjectView;
 
@@ -63,14 +64,14 @@ pub fn annotate_patch(
     live: &Value,
     stack: &str,
     ids: &[(&'static str, String)],
-) -> Result<Option<Value>, String> {
+) -> Result<Option<Value>, ObjectChanged> {
     let owner = live.get("metadata").and_then(|metadata| metadata.get("labels")?.get(LABEL_STACK));
     if owner.and_then(Value::as_str) != Some(stack) {
-        return Err(format!("{key} no longer belongs to this stack"));
+        return Err(ObjectChanged::new(key, "no longer belongs to this stack"));
     }
     let database = ids.iter().find(|(name, _)| *name == ANNOTATION_DATABASE);
     if database.is_some_and(|(_, cluster_id)| other_cluster_id(live, cluster_id).is_some()) {
-        return Err(format!("{key} is annotated with the ID of a different database"));
+        return Err(ObjectChanged::new(key, "is annotated with the ID of a different database"));
     }
     if has_annotations(live, ids) || ObjectView(live).deleted_at().is_some() {
         return Ok(None);

@@ -100,7 +100,8 @@ pub fn to_history(plan: &Plan) -> Option<String> {
 
 /// Reverses [`to_history`].
 pub fn from_history(packed: &str) -> Result<Plan, SavedPlanError> {
-    read(&compression::decompress(packed).map_err(SavedPlanError::Corrupt)?)
+    let bytes = compression::decompress(packed);
+    read(&bytes.map_err(|error| SavedPlanError::Corrupt(error.to_string()))?)
 }
 
 /// The first saved-plan format version in which each database statement lists its placeholders.

@@ -109,10 +109,10 @@ impl CronSchedule {
 }
 
 impl FromStr for CronSchedule {
-    type Err = String;
+    type Err = CronError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        Self::parse(text).map_err(|error| error.to_string())
+    fn from_str(text: &str) -> Result<Self, CronError> {
+        Self::parse(text)
     }
 }
 
@@ -218,10 +218,10 @@ impl MaintenanceWindow {
 }
 
 impl FromStr for MaintenanceWindow {
-    type Err = String;
+    type Err = WindowError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        Self::parse(text).map_err(|error| error.to_string())
+    fn from_str(text: &str) -> Result<Self, WindowError> {
+        Self::parse(text)
     }
 }
 

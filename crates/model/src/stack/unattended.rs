@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+use serde::de::Error as _;
 use serde::{Deserialize, Serialize};
 
 use super::Stack;
@@ -105,9 +106,10 @@ impl Stack {
     }
 
     /// Reverses [`Self::to_stored`].
-    pub fn from_stored(text: &str) -> Result<Self, String> {
-        let mut stack: Self = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        stack.unattended.as_mut().ok_or("it has no `[unattended]`")?.original = Some(text.into());
+    pub fn from_stored(text: &str) -> serde_json::Result<Self> {
+        let mut stack: Self = serde_json::from_str(text)?;
+        let missing = || serde_json::Error::custom("it has no `[unattended]`");
+        stack.unattended.as_mut().ok_or_else(missing)?.original = Some(text.into());
         Ok(stack)
     }
 }

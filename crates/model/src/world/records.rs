@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::{World, WriteError};
+use super::{ReadError, World, WriteError};
 use crate::inventory::Inventory;
-use crate::inventory::record::{ClusterRecord, owner_reference};
+use crate::inventory::record::{ClusterRecord, UnreadableRecord, owner_reference};
 use crate::k8s::object::ObjectKey;
 use crate::observed::{LiveObject, ReadScope};
 use crate::wording::truncate;
@@ -15,6 +15,17 @@ const ATTEMPTS_MAX: usize = 4;
 /// The longest message of an Event, in characters. The Events API accepts 1 kB.
 const EVENT_CHARS_MAX: usize = 900;
 
+/// A failed read or update of a record.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RecordError {
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Unreadable(#[from] UnreadableRecord),
+    #[error(transparent)]
+    Write(#[from] WriteError),
+}
+
 #[derive(Clone, Copy)]
 pub struct StackRecords<'a> {
     pub world: &'a dyn World,
@@ -23,9 +34,9 @@ pub struct StackRecords<'a> {
 }
 
 impl StackRecords<'_> {
-    pub async fn read<T: ClusterRecord>(self) -> Result<T, String> {
+    pub async fn read<T: ClusterRecord>(self) -> Result<T, RecordError> {
         let [record] = self.get([T::key(self.namespace, self.stack)]).await?;
-        T::from_config_map(record.as_ref().map(|live| &*live.value))
+        Ok(T::from_config_map(record.as_ref().map(|live| &*live.value))?)
     }
 
     /// Changes a record with compare-and-swap, and returns the result of `change`. Returns `None` if the stack has no state.
@@ -34,7 +45,7 @@ impl StackRecords<'_> {
     pub async fn update<T: ClusterRecord, R>(
         self,
         change: impl Fn(&mut T) -> R,
-    ) -> Result<Option<R>, String> {
+    ) -> Result<Option<R>, RecordError> {
         let (key, mut conflict) = (T::key(self.namespace, self.stack), String::new());
         for _ in 0..ATTEMPTS_MAX {
             let [live, state] =
@@ -47,10 +58,10 @@ impl StackRecords<'_> {
             match self.world.compare_and_swap(&key, &manifest, version.as_ref()).await {
                 Ok(_) => return Ok(Some(result)),
                 Err(WriteError::Stale(why)) => conflict = why,
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(error.into()),
             }
         }
-        Err(conflict)
+        Err(WriteError::Stale(conflict).into())
     }
 
     /// Emits an Event about the ConfigMap that holds the stack's state.
@@ -82,9 +93,9 @@ impl StackRecords<'_> {
     pub async fn get<const N: usize>(
         self,
         keys: [ObjectKey; N],
-    ) -> Result<[Option<LiveObject>; N], String> {
+    ) -> Result<[Option<LiveObject>; N], ReadError> {
         let scope = ReadScope { gets: keys.to_vec(), ..ReadScope::default() };
-        let observed = self.world.observe(&scope).await.map_err(|error| error.to_string())?;
+        let observed = self.world.observe(&scope).await?;
         Ok(keys.map(|key| observed.objects.get(&key).cloned()))
     }
 }

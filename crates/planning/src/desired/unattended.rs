@@ -7,6 +7,7 @@ pub(super) mod object_keys;
 pub mod role;
 
 use std::collections::BTreeMap;
+use std::error::Error;
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -167,28 +168,32 @@ fn digest(text: &str) -> String {
     hex(&Sha256::digest(text))
 }
 
-fn stored_text(cron_job: &LiveObject) -> Result<String, String> {
-    let bytes = compression::decompress(
-        cron_job.annotation(ANNOTATION_STORED_STACK).ok_or("it is missing")?,
-    )?;
-    String::from_utf8(bytes).map_err(|error| error.to_string())
+fn stored_text(cron_job: &LiveObject) -> Result<String, Box<dyn Error>> {
+    let packed = cron_job.annotation(ANNOTATION_STORED_STACK).ok_or("it is missing")?;
+    Ok(String::from_utf8(compression::decompress(packed)?)?)
 }
 
-/// Returns the stack that a CronJob stores, or why this release must not use it.
-pub fn stored_stack(cron_job: &LiveObject) -> Result<Stack, String> {
+/// The reason why this release must not use the stack that a CronJob stores.
+#[derive(Debug, thiserror::Error)]
+pub enum StoredStackError {
+    #[error(
+        "tsinfra {0} applied the stack, but the image contains tsinfra {RELEASE}. Set \
+         `unattended.image` to the release that you use, and apply"
+    )]
+    DifferentRelease(String),
+    #[error("the stack in the CronJob is unreadable: {0}. Apply the stack again")]
+    Unreadable(Box<dyn Error>),
+}
+
+/// Returns the stack that a CronJob stores.
+pub fn stored_stack(cron_job: &LiveObject) -> Result<Stack, StoredStackError> {
     let release = cron_job.annotation(ANNOTATION_RELEASE).unwrap_or("?");
     if release != RELEASE {
-        return Err(format!(
-            "tsinfra {release} applied the stack, but the image contains tsinfra {RELEASE}. Set `unattended.image` to the \
-             release that you use, and apply"
-        ));
+        return Err(StoredStackError::DifferentRelease(release.to_owned()));
     }
-    let is_intact =
-        |text: &String| cron_job.annotation(ANNOTATION_STACK_DIGEST) == Some(&digest(text));
-    let text = stored_text(cron_job)
-        .and_then(|text| Some(text).filter(is_intact).ok_or("it was edited".to_owned()));
-    let stack = text.and_then(|text| Stack::from_stored(&text));
-    stack.map_err(|why| {
-        format!("the stack in the CronJob is unreadable: {why}. Apply the stack again")
-    })
+    let text = stored_text(cron_job).map_err(StoredStackError::Unreadable)?;
+    if cron_job.annotation(ANNOTATION_STACK_DIGEST) != Some(&digest(&text)) {
+        return Err(StoredStackError::Unreadable("it was edited".into()));
+    }
+    Stack::from_stored(&text).map_err(|error| StoredStackError::Unreadable(error.into()))
 }

@@ -3,7 +3,7 @@
 use tsinfra_model::backup::unix_seconds;
 use tsinfra_model::inventory::control::{Attention, Control};
 use tsinfra_model::inventory::history::History;
-use tsinfra_model::inventory::record::ClusterRecord as _;
+use tsinfra_model::inventory::record::{ClusterRecord as _, UnreadableRecord};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::Connection;
@@ -43,7 +43,7 @@ impl UnattendedStatus {
     pub fn find(
         StackSurvey { stack, observed, .. }: &StackSurvey,
         now: i64,
-    ) -> Option<Result<Self, String>> {
+    ) -> Option<Result<Self, UnreadableRecord>> {
         let (namespace, name, settings) =
             (&stack.namespace, &stack.name, stack.unattended.as_ref()?);
         let installed = unix_seconds(

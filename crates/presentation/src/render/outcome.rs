@@ -10,6 +10,7 @@ use tsinfra_model::plan::policy::window::Postponement;
 use tsinfra_model::plan::policy::{StepKind, required_effects};
 use tsinfra_model::plan::step::{Action, StepId};
 use tsinfra_model::plan::{Plan, PlanPurpose, PlanSummary, Refusal};
+use tsinfra_model::world::records::RecordError;
 
 use super::paint::Paint;
 use super::plan::optional_count;
@@ -100,7 +101,7 @@ pub(super) fn allowing_kinds(plan: &Plan, id: &StepId) -> Vec<Vec<&'static str>>
     plan.repair_of(id).map(|repair| vec![repair.as_str()]).into_iter().chain(effects).collect()
 }
 
-pub fn not_recorded(why: &str) -> String {
+pub fn not_recorded(why: &RecordError) -> String {
     wrap(&format!("This run is not in the history: {why}"), "Note: ", "      ")
 }
 

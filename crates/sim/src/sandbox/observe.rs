@@ -60,8 +60,7 @@ pub(super) fn observe(
         observed.databases.insert(database.cluster.clone(), views.view(cluster, database));
     }
     for (database, topology) in &scope.replica_maps {
-        let replica_map = databases::query_replica_map(cluster, database, topology)
-            .map_err(|error| error.to_string());
+        let replica_map = databases::query_replica_map(cluster, database, topology);
         observed.replica_maps.insert(database.cluster.clone(), replica_map.into());
     }
     for (database, pods) in &scope.metrics {

@@ -17,13 +17,17 @@ const INDEFINITELY: Duration = Duration::from_secs(3650 * 24 * 3600);
 /// The time to advance after a change, so that Kubernetes and the database detect it.
 const DETECTION_TIME: Duration = Duration::from_secs(600);
 
+#[derive(Debug, thiserror::Error)]
+pub enum FaultTargetError {
+    #[error("the sandbox has no node, zone, pod or cluster `{name}`; {hint}")]
+    Unknown { name: String, hint: String },
+    #[error("`{name}` exists in several namespaces; specify one of {candidates}")]
+    Ambiguous { name: String, candidates: String },
+}
+
 impl SimCluster {
     /// Finds the node, zone, pod, database cluster (`cluster.NAME`) or repository fault that `name` refers to.
-    ///
-    /// # Errors
-    ///
-    /// Returns a message that lists the candidates if the name is unknown or ambiguous.
-    pub fn find_fault_target(&self, name: &str) -> Result<FaultTarget, String> {
+    pub fn find_fault_target(&self, name: &str) -> Result<FaultTarget, FaultTargetError> {
         match name {
             "repository" => return Ok(FaultTarget::Repository),
             "repository-data" => return Ok(FaultTarget::RepositoryData),
@@ -53,14 +57,12 @@ impl SimCluster {
                     Some(near) => format!("did you mean `{near}`?"),
                     None => format!("available: {}", summarize_names(&names)),
                 };
-                Err(format!("the sandbox has no node, zone, pod or cluster `{name}`; {hint}"))
+                Err(FaultTargetError::Unknown { name: name.to_owned(), hint })
             }
             several => {
                 let names: Vec<&str> = several.iter().map(|([_, full], _)| full.as_str()).collect();
-                Err(format!(
-                    "`{name}` exists in several namespaces; specify one of {}",
-                    summarize_names(&names)
-                ))
+                let candidates = summarize_names(&names);
+                Err(FaultTargetError::Ambiguous { name: name.to_owned(), candidates })
             }
         }
     }

@@ -93,8 +93,7 @@ fn switch(
             &identity.invocation,
         )
     };
-    let [cron_job] =
-        runtime.block_on(records.get([key.clone()])).map_err(CommandError::without_help)?;
+    let [cron_job] = runtime.block_on(records.get([key.clone()]))?;
     cron_job.ok_or_else(missing)?;
     let (command, effect, result) = match reason {
         Some(_) => (

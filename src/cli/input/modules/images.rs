@@ -1,5 +1,6 @@
 //! Checks whether container images exist in their registries, with the client and the logins that modules use.
 
+use std::io;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -18,7 +19,7 @@ const CONCURRENT_CHECKS: usize = 8;
 
 /// The reason why it is unknown whether an image exists.
 #[derive(Debug, thiserror::Error)]
-enum ImageCheckError {
+pub(crate) enum ImageCheckError {
     #[error("invalid image name: {0}")]
     InvalidName(#[from] oci_client::ParseError),
     #[error(transparent)]
@@ -34,14 +35,13 @@ enum ImageCheckError {
 }
 
 /// Returns for each image whether it exists, or the reason why that is unknown.
-pub(crate) fn exist(images: &[&str]) -> Result<Vec<Result<bool, String>>, String> {
+pub(crate) fn exist(images: &[&str]) -> io::Result<Vec<Result<bool, ImageCheckError>>> {
     // This fails harmlessly if a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| error.to_string())?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let checks = stream::iter(images).map(|image| async {
         let checked = tokio::time::timeout(TIMEOUT, exists(image)).await;
-        checked.unwrap_or(Err(ImageCheckError::Timeout)).map_err(|error| error.to_string())
+        checked.unwrap_or(Err(ImageCheckError::Timeout))
     });
     let results = runtime.block_on(checks.buffered(CONCURRENT_CHECKS).collect());
     // A DNS lookup may still be running.

@@ -79,7 +79,8 @@ pub(super) async fn delete_finished_job(
     let operation = format!("deleting {job}");
     let live = api.find(job).await.map_err(|error| error.to_denied(&operation, &attributes))?;
     let Some(live) = live else { return Ok(()) };
-    let uid = job::completed_uid(job, &live, labels).map_err(WriteError::Stale)?;
+    let uid = job::completed_uid(job, &live, labels)
+        .map_err(|changed| WriteError::Stale(changed.to_string()))?;
     remove(api, job, &uid, GracePeriod::Default).await
 }
 

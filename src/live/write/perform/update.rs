@@ -100,7 +100,7 @@ impl Update<'_> {
         let managers = ManagedFields::from_value(&live["metadata"]["managedFields"]).managers();
         let result =
             self.change.is_needed(live, &restored::owned(self.change.manifest, live, &managers));
-        result.map_err(|message| self.stale_error(&message))
+        result.map_err(|changed| self.stale_error(&changed.to_string()))
     }
 
     fn classify_error(&self, error: &ApiError) -> WriteError {

@@ -78,7 +78,7 @@ fn world() -> Sandbox {
 }
 
 fn set_replica_map(observed: &mut Observed, held: ReplicaMap) {
-    observed.replica_maps.insert("history".to_owned(), Ok(held).into());
+    observed.replica_maps.insert("history".to_owned(), Ok::<_, String>(held).into());
 }
 
 fn ten_thousand(observed: &mut Observed) {

@@ -156,7 +156,7 @@ struct RoundReader<'a> {
 #[derive(Debug, thiserror::Error)]
 enum RoundError {
     #[error("{0}")]
-    Request(String),
+    Request(Box<dyn std::error::Error>),
     #[error("unexpected response: {0:?}")]
     UnexpectedResponse(Box<DataResponse>),
     #[error("{0}")]

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::check_uid;
+use super::{ObjectChanged, check_uid};
 use crate::k8s::object::ObjectKey;
 use crate::k8s::views::{ClaimView, ObjectView};
 use crate::stack::quantity::Quantity;
@@ -16,10 +16,10 @@ pub fn expand_patch(
     uid: &str,
     volume: &str,
     to: &str,
-) -> Result<Option<Value>, String> {
+) -> Result<Option<Value>, ObjectChanged> {
     check_uid(key, live, uid)?;
     if ClaimView(live).volume_name().unwrap_or_default() != volume {
-        return Err(format!("{key} is now bound to a different volume"));
+        return Err(ObjectChanged::new(key, "is now bound to a different volume"));
     }
     if bytes(ClaimView(live).request().unwrap_or_default()) >= bytes(to) {
         return Ok(None);
@@ -34,10 +34,10 @@ pub fn check_orphan(
     live: &Value,
     uid: &str,
     generation: i64,
-) -> Result<(), String> {
+) -> Result<(), ObjectChanged> {
     check_uid(key, live, uid)?;
     if ObjectView(live).generation() != Some(generation) {
-        return Err(format!("{key} was modified after the plan was created"));
+        return Err(ObjectChanged::new(key, "was modified after the plan was created"));
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::ObjectChanged;
 use crate::k8s::object::{LABEL_HOSTNAME, Labels, ObjectKey};
 use crate::k8s::views::{JobView, ObjectView};
 use crate::observed::LiveObject;
@@ -41,24 +42,28 @@ pub fn resume_patch(
     key: &ObjectKey,
     live: &Value,
     labels: &Labels,
-) -> Result<Option<Value>, String> {
+) -> Result<Option<Value>, ObjectChanged> {
     check_labels(key, live, labels)?;
     Ok(JobView(live).is_suspended().then(|| json!({ "spec": { "suspend": false } })))
 }
 
-fn check_labels(key: &ObjectKey, live: &Value, labels: &Labels) -> Result<(), String> {
+fn check_labels(key: &ObjectKey, live: &Value, labels: &Labels) -> Result<(), ObjectChanged> {
     if labels.iter().all(|(name, value)| ObjectView(live).label(name) == Some(value)) {
         Ok(())
     } else {
-        Err(format!("{key} is not the Job that tsinfra created"))
+        Err(ObjectChanged::new(key, "is not the Job that tsinfra created"))
     }
 }
 
 /// Returns the UID of a completed helper Job. Fails if the Job lacks the expected labels or has not completed.
-pub fn completed_uid(key: &ObjectKey, live: &Value, labels: &Labels) -> Result<String, String> {
+pub fn completed_uid(
+    key: &ObjectKey,
+    live: &Value,
+    labels: &Labels,
+) -> Result<String, ObjectChanged> {
     check_labels(key, live, labels)?;
     if !has_condition(live, "Complete") {
-        return Err(format!("{key} has not completed"));
+        return Err(ObjectChanged::new(key, "has not completed"));
     }
-    ObjectView(live).uid().map(str::to_owned).ok_or_else(|| format!("{key} has no UID"))
+    ObjectView(live).uid().map(str::to_owned).ok_or_else(|| ObjectChanged::new(key, "has no UID"))
 }

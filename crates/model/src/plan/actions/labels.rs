@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::check_uid;
+use super::{ObjectChanged, check_uid};
 use crate::k8s::object::{
     FIELD_MANAGER, LABEL_CLUSTER, LABEL_MANAGED_BY, LABEL_PART_OF, LABEL_POOL, LABEL_STACK,
     LABEL_TIER, ObjectKey,
@@ -29,7 +29,7 @@ pub fn relabel_patch(
     live: &Value,
     uid: &str,
     labels: &Relabeling,
-) -> Result<Option<Value>, String> {
+) -> Result<Option<Value>, ObjectChanged> {
     check_uid(key, live, uid)?;
     let live_label = |name: &str| ObjectView(live).label(name);
     let taken = OWNER_LABELS.iter().find(|name| {
@@ -37,7 +37,7 @@ pub fn relabel_patch(
         wanted.is_some() && live_label(name).is_some() && live_label(name) != wanted
     });
     if taken.is_some() {
-        return Err(format!("{key} was adopted by another stack"));
+        return Err(ObjectChanged::new(key, "was adopted by another stack"));
     }
     let pending: Relabeling = labels
         .iter()

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::check_uid;
+use super::{ObjectChanged, check_uid};
 use crate::k8s::object::ObjectKey;
 use crate::k8s::views::StatefulSetView;
 use crate::wording::count;
@@ -15,7 +15,7 @@ pub fn scale_patch(
     live: &Value,
     uid: &str,
     (from, to): (u32, u32),
-) -> Result<Option<Value>, String> {
+) -> Result<Option<Value>, ObjectChanged> {
     check_uid(key, live, uid)?;
     let current = StatefulSetView(live).replicas().unwrap_or(1);
     if current == i64::from(to) {
@@ -23,18 +23,24 @@ pub fn scale_patch(
     } else if current == i64::from(from) {
         Ok(Some(json!({ "spec": { "replicas": to } })))
     } else {
-        Err(format!("{key} is now scaled to {current} instead of the expected {from} replicas"))
+        Err(ObjectChanged::new(
+            key,
+            format!("is now scaled to {current} instead of the expected {from} replicas"),
+        ))
     }
 }
 
 /// Checks that a StatefulSet may be deleted: it has the expected UID and is still scaled to zero.
-pub fn check_scaled_to_zero(key: &ObjectKey, live: &Value, uid: &str) -> Result<(), String> {
+pub fn check_scaled_to_zero(key: &ObjectKey, live: &Value, uid: &str) -> Result<(), ObjectChanged> {
     check_uid(key, live, uid)?;
     match StatefulSetView(live).replicas().unwrap_or(1) {
         0 => Ok(()),
-        current => Err(format!(
-            "{key} is now scaled to {}",
-            count(usize::try_from(current).unwrap_or(usize::MAX), "replica")
+        current => Err(ObjectChanged::new(
+            key,
+            format!(
+                "is now scaled to {}",
+                count(usize::try_from(current).unwrap_or(usize::MAX), "replica")
+            ),
         )),
     }
 }

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::check_uid;
+use super::{ObjectChanged, check_uid};
 use crate::k8s::object::{LABEL_STACK, ObjectKey};
 use crate::k8s::views::ObjectView;
 
@@ -13,11 +13,11 @@ pub fn takeover_patch(
     live: &Value,
     uid: &str,
     patch: &Value,
-) -> Result<Option<Value>, String> {
+) -> Result<Option<Value>, ObjectChanged> {
     check_uid(key, live, uid)?;
     let [wanted, owner] = [patch, live].map(|object| ObjectView(object).label(LABEL_STACK));
     if wanted.is_some() && owner.is_some() && wanted != owner {
-        return Err(format!("{key} was adopted by another stack"));
+        return Err(ObjectChanged::new(key, "was adopted by another stack"));
     }
     Ok(changes(patch, live).then(|| patch.clone()))
 }

@@ -7,7 +7,7 @@
 
 use serde_json::{Value, json};
 
-use super::check_uid;
+use super::{ObjectChanged, check_uid};
 use crate::k8s::object::{ANNOTATION_PURGE_WITH, Labels, ObjectKey};
 use crate::k8s::views::{ObjectView, VolumeView};
 
@@ -19,7 +19,7 @@ pub fn hold_patch(
     uid: &str,
     claim: &str,
     labels: &Labels,
-) -> Result<Option<Value>, String> {
+) -> Result<Option<Value>, ObjectChanged> {
     check_uids(key, live, uid, claim)?;
     if is_held(live, claim) {
         return Ok(None);
@@ -37,10 +37,10 @@ pub fn purge_patch(
     live: &Value,
     uid: &str,
     claim: &str,
-) -> Result<Option<Value>, String> {
+) -> Result<Option<Value>, ObjectChanged> {
     check_uids(key, live, uid, claim)?;
     if held_claim_uid(live) != Some(claim) {
-        return Err(format!("{key} is not marked for deletion with this PVC"));
+        return Err(ObjectChanged::new(key, "is not marked for deletion with this PVC"));
     }
     if VolumeView(live).reclaim_policy() == Some("Delete") {
         return Ok(None);
@@ -49,7 +49,10 @@ pub fn purge_patch(
         Some("Released") => {
             Ok(Some(json!({ "spec": { "persistentVolumeReclaimPolicy": "Delete" } })))
         }
-        phase => Err(format!("{key} is in phase {}, not Released", phase.unwrap_or("(none)"))),
+        phase => Err(ObjectChanged::new(
+            key,
+            format!("is in phase {}, not Released", phase.unwrap_or("(none)")),
+        )),
     }
 }
 
@@ -60,13 +63,13 @@ pub fn reclaim_patch(
     live: &Value,
     (uid, claim): (&str, &str),
     policy: &str,
-) -> Result<Option<Value>, String> {
+) -> Result<Option<Value>, ObjectChanged> {
     check_uids(key, live, uid, claim)?;
     if VolumeView(live).reclaim_policy() == Some(policy) {
         return Ok(None);
     }
     if policy != "Retain" && VolumeView(live).phase() != Some("Bound") {
-        return Err(format!("{key} is no longer bound"));
+        return Err(ObjectChanged::new(key, "is no longer bound"));
     }
     Ok(Some(json!({ "spec": { "persistentVolumeReclaimPolicy": policy } })))
 }
@@ -78,7 +81,7 @@ pub fn reserve_patch(
     live: &Value,
     uid: &str,
     claim: &str,
-) -> Result<Option<Value>, String> {
+) -> Result<Option<Value>, ObjectChanged> {
     let volume = VolumeView(live);
     if ObjectView(live).uid() == Some(uid)
         && volume.claim_name().is_some()
@@ -100,10 +103,10 @@ pub fn is_held(volume: &Value, claim: &str) -> bool {
     held_claim_uid(volume) == Some(claim) && VolumeView(volume).reclaim_policy() == Some("Retain")
 }
 
-fn check_uids(key: &ObjectKey, live: &Value, uid: &str, claim: &str) -> Result<(), String> {
+fn check_uids(key: &ObjectKey, live: &Value, uid: &str, claim: &str) -> Result<(), ObjectChanged> {
     check_uid(key, live, uid)?;
     if VolumeView(live).claim_uid() != Some(claim) {
-        return Err(format!("{key} now belongs to a different PVC"));
+        return Err(ObjectChanged::new(key, "now belongs to a different PVC"));
     }
     Ok(())
 }

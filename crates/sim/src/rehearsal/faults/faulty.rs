@@ -3,6 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::fmt::Display;
 use std::future::{Future, pending, poll_fn};
 use std::pin::pin;
@@ -449,8 +450,8 @@ impl World for FaultyWorld<'_> {
         self.effect(WriteRequest::Perform(action.clone())).await.map(|result| result.output)
     }
 
-    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
-        self.data_effect(request).await.map_err(|error| error.to_string())
+    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, Box<dyn Error>> {
+        Ok(self.data_effect(request).await?)
     }
 
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), WriteError> {
