@@ -47,13 +47,20 @@ pub struct Imported {
     pub consents: BTreeSet<String>,
 }
 
+/// One of several clusters that could be imported.
+#[derive(Debug)]
+pub struct ClusterChoice {
+    /// The name of a StatefulSet, which selects the cluster.
+    pub name: String,
+    pub description: String,
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// Holds one StatefulSet name and a description for each cluster.
     #[error("the namespace has several database clusters")]
-    Ambiguous(Vec<(String, String)>),
+    Ambiguous(Vec<ClusterChoice>),
     #[error("{}", .0.reason)]
     Refused(Unsupported),
 }

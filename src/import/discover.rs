@@ -1,5 +1,6 @@
 //! Groups foreign StatefulSets into clusters, by the members that each database lists.
 
+use super::ClusterChoice;
 use db_engine::cluster::{Role, version_numbers};
 use db_engine::drivers::driver;
 use db_engine::engine::{COPY_THE_DATA, MemberState, Topology, Unsupported};
@@ -113,11 +114,11 @@ async fn query<'a>(
 
 impl<'a> Candidate<'a> {
     /// Returns a name that selects the cluster, and a description.
-    pub(super) fn describe(&self) -> (String, String) {
+    pub(super) fn describe(&self) -> ClusterChoice {
         let names: Vec<&str> = self.sets.iter().map(|set| set.key.name.as_str()).collect();
         let description =
             format!("{} in StatefulSet {}", self.database.engine.title(), names.join(" and "));
-        (names.first().copied().unwrap_or_default().to_owned(), description)
+        ClusterChoice { name: names.first().copied().unwrap_or_default().to_owned(), description }
     }
 
     pub(super) fn into_cluster(

@@ -153,7 +153,8 @@ pub fn unfinished<'h>(
 /// Reads the plans of [`unfinished`] for a person's command. Only a plan of the same stack file counts.
 pub async fn unfinished_plans(
     records: StackRecords<'_>,
-    (stack, digest): (&Stack, &str),
+    stack: &Stack,
+    digest: &str,
 ) -> Result<Vec<(Repair, Plan)>, RecordError> {
     let history: History = records.read().await?;
     let control: Control =

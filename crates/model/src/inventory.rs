@@ -343,7 +343,7 @@ pub enum InventoryError {
 
 impl InventoryError {
     /// Returns the namespace that the state was copied from, if the state belongs to `stack` in a different namespace.
-    pub fn copied_from(&self, (namespace, stack): (&str, &str)) -> Option<String> {
+    pub fn copied_from(&self, namespace: &str, stack: &str) -> Option<String> {
         let Self::WrongStack { stack: owner, namespace: first } = self else { return None };
         (owner == stack && first != namespace).then(|| first.clone())
     }

@@ -402,7 +402,7 @@ impl World for Sandbox {
             }
             Action::SetReclaim { volume: key, uid, claim, policy } => {
                 patch_with(cluster, key, |live| {
-                    volume::reclaim_patch(key, live, (uid, claim), policy)
+                    volume::reclaim_patch(key, live, uid, claim, policy)
                 })
             }
             Action::Reserve { volume: key, uid, claim } => {
@@ -431,7 +431,7 @@ impl World for Sandbox {
                 expansion::expand_patch(claim, live, uid, volume, to)
             }),
             Action::Scale { object: key, uid, from, to } => {
-                patch_with(cluster, key, |live| scale::scale_patch(key, live, uid, (*from, *to)))
+                patch_with(cluster, key, |live| scale::scale_patch(key, live, uid, *from, *to))
             }
             Action::Identify { stack, database, cluster_id: known, claims, .. } => {
                 databases::identify(cluster, stack, database, known, claims)

@@ -144,8 +144,7 @@ fn limits(
         let world = env.open(stack, AccessMode::ReadOnly)?;
         let records =
             StackRecords { world: &world, namespace: &stack.namespace, stack: &stack.name };
-        let read =
-            planning::runtime()?.block_on(journal::unfinished_plans(records, (stack, digest)));
+        let read = planning::runtime()?.block_on(journal::unfinished_plans(records, stack, digest));
         policy.unfinished = read.map_err(CommandError::without_help)?;
     }
     let window = options.window.as_ref().map(|choice| choice.resolve(source)).transpose()?;

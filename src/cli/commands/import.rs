@@ -1,5 +1,6 @@
 //! `tsinfra import`: writes a stack that describes a running cluster.
 
+use crate::import::ClusterChoice;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
@@ -112,9 +113,11 @@ pub(crate) fn run(options: &ImportOptions, env: &CommandEnv) -> Result<Exit, Com
     Ok(Exit::Success)
 }
 
-fn choose(clusters: &[(String, String)]) -> Result<String, CommandError> {
-    let first = clusters.first().map_or("", |(name, _)| name);
-    let lines = clusters.iter().map(|(name, description)| format!("  {name}: {description}\n"));
+fn choose(clusters: &[ClusterChoice]) -> Result<String, CommandError> {
+    let first = clusters.first().map_or("", |cluster| &cluster.name);
+    let lines = clusters
+        .iter()
+        .map(|ClusterChoice { name, description }| format!("  {name}: {description}\n"));
     let question =
         format!("The namespace has several clusters:\n{}Which one?", lines.collect::<String>());
     init::prompt("SOURCE", &question, first, str::parse)
@@ -128,7 +131,7 @@ impl From<ImportError> for CommandError {
             ImportError::Ambiguous(clusters) => {
                 let names: Vec<String> = clusters
                     .iter()
-                    .map(|(name, description)| format!("`{name}` ({description})"))
+                    .map(|ClusterChoice { name, description }| format!("`{name}` ({description})"))
                     .collect();
                 Self::new(
                     format!("the namespace has several clusters: {}", names.join(", ")),

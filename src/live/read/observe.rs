@@ -255,7 +255,7 @@ async fn read_inventory(
     let Some(found) = found else { return Ok((None, None)) };
     match Inventory::from_config_map(&found) {
         Ok(inventory) => Ok((Some(inventory), None)),
-        Err(error) => match error.copied_from((namespace, stack)) {
+        Err(error) => match error.copied_from(namespace, stack) {
             Some(first) => Ok((None, Some(first))),
             None => Err(ReadError { operation: operation(), cause: error.to_string() }),
         },

@@ -51,8 +51,7 @@ pub(crate) async fn perform(
             merge_patch(api, "retaining", key, IfMissing::Stale, &compute_patch).await
         }
         Action::SetReclaim { volume: key, uid, claim, policy } => {
-            let compute_patch =
-                |live: &Value| volume::reclaim_patch(key, live, (uid, claim), policy);
+            let compute_patch = |live: &Value| volume::reclaim_patch(key, live, uid, claim, policy);
             merge_patch(api, "updating", key, IfMissing::Stale, &compute_patch).await
         }
         Action::Reserve { volume: key, uid, claim } => {
@@ -80,7 +79,7 @@ pub(crate) async fn perform(
             merge_patch(api, "expanding", key, IfMissing::Stale, &compute_patch).await
         }
         Action::Scale { object: key, uid, from, to } => {
-            let compute_patch = |live: &Value| scale::scale_patch(key, live, uid, (*from, *to));
+            let compute_patch = |live: &Value| scale::scale_patch(key, live, uid, *from, *to);
             merge_patch(api, "scaling", key, IfMissing::Stale, &compute_patch).await
         }
         Action::Identify { stack, database, cluster_id, claims, .. } => {

@@ -72,7 +72,7 @@ pub async fn objects(
     if !rest.gets.is_empty() {
         now.objects.extend(world.observe(&rest).await.map_err(read_error)?.objects);
     }
-    Ok(snapshot::describe_changes(known, (stack, namespace), &plan.inventory.pools, &now))
+    Ok(snapshot::describe_changes(plan, &now))
 }
 
 /// Checks the preconditions of all incomplete steps, before anything is written.
@@ -202,7 +202,7 @@ fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<St
         ) => None,
         (Expect::Absent { .. } | Expect::NotReady { .. } | Expect::Gone { .. }, None) => None,
         (Expect::ReplicasSeparated { object, from, others, nodes, zones }, _) => {
-            colocation::colocation_reason(observed, (from, object), others, [*nodes, *zones])
+            colocation::colocation_reason(observed, from, object, others, [*nodes, *zones])
         }
         (Expect::NotReady { object, uid }, Some(live)) => {
             let has_recovered = live.uid() == uid && live.is_ready();

@@ -76,7 +76,8 @@ impl ListRequest {
     /// Returns a LIST request for each listable kind that passes `is_wanted`. Kinds that pass `is_labeled` are filtered by the
     /// stack's label. Requests for the namespaced kinds that every stack needs come first.
     pub fn for_kinds(
-        (stack, namespace): (&str, &str),
+        stack: &str,
+        namespace: &str,
         is_wanted: impl Fn(&KindInfo) -> bool,
         is_labeled: impl Fn(&KindInfo) -> bool,
     ) -> Vec<Self> {

@@ -27,7 +27,8 @@ fn zone<'a>(observed: &'a Observed, pod: &ObjectKey) -> Option<&'a str> {
 /// shares no node or zone.
 pub fn colocation_reason(
     observed: &Observed,
-    (from, to): (&ObjectKey, &ObjectKey),
+    from: &ObjectKey,
+    to: &ObjectKey,
     others: &[ObjectKey],
     checks: [bool; 2],
 ) -> Option<String> {

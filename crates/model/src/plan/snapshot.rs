@@ -1,6 +1,7 @@
 //! Snapshots of the objects that a plan depends on, used to detect a stale plan. Status, resource versions, fields of
 //! other managers and pods are ignored.
 
+use super::Plan;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -73,7 +74,8 @@ impl ObjectSnapshot {
 /// and a GET of the namespace.
 pub fn scope(stack: &str, namespace: &str) -> ReadScope {
     let lists = ListRequest::for_kinds(
-        (stack, namespace),
+        stack,
+        namespace,
         |kind| kind.lifecycle == KindLifecycle::Managed,
         // Dynamically provisioned volumes have no stack label, and one GET per volume would be too many requests.
         |kind| kind.is_namespaced || kind.listing == KindListing::Labeled,
@@ -95,12 +97,8 @@ pub fn unlisted_scope(
 }
 
 /// Describes the objects that were created, changed or deleted since planning, if there are any.
-pub fn describe_changes(
-    snapshots: &BTreeMap<ObjectKey, ObjectSnapshot>,
-    (stack, namespace): (&str, &str),
-    names: &NameIndex,
-    now: &Observed,
-) -> Option<String> {
+pub fn describe_changes(plan: &Plan, now: &Observed) -> Option<String> {
+    let snapshots = &plan.basis.objects;
     let changed = snapshots.iter().filter_map(|(key, snapshot)| match now.objects.get(key) {
         None => Some(format!("{key} was deleted")),
         Some(live) => {
@@ -109,8 +107,8 @@ pub fn describe_changes(
     });
     let created = now.objects.iter().filter(|(key, live)| {
         !snapshots.contains_key(key)
-            && live.has_stack_labels(stack, namespace, key)
-            && !is_created_by_known_set(names, key, snapshots, now)
+            && live.has_stack_labels(&plan.stack, &plan.namespace, key)
+            && !is_created_by_known_set(&plan.inventory.pools, key, snapshots, now)
     });
     let created = created.map(|(key, _)| format!("{key} was created"));
     let all: Vec<String> = changed.chain(created).collect();

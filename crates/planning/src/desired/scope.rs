@@ -16,7 +16,8 @@ use super::{certificates, members, storage, unattended};
 pub fn scope(stack: &Stack) -> ReadScope {
     let has_local_tier = stack.storage.values().any(Tier::is_local);
     let lists = ListRequest::for_kinds(
-        (&stack.name, &stack.namespace),
+        &stack.name,
+        &stack.namespace,
         |kind| has_local_tier || !kind.needs_local_tier,
         |kind| kind.listing == KindListing::Labeled,
     );

@@ -86,7 +86,7 @@ pub(super) fn observe(
                         cause: error.to_string(),
                     };
                     observed.copied_from =
-                        Some(error.copied_from((namespace, stack)).ok_or_else(unreadable)?);
+                        Some(error.copied_from(namespace, stack).ok_or_else(unreadable)?);
                 }
             }
         }

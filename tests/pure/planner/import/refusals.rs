@@ -65,7 +65,10 @@ fn several_clusters_need_a_name() {
     let Err(ImportError::Ambiguous(clusters)) = layouts::import(&sandbox, &REQUEST) else {
         panic!("one cluster was chosen")
     };
-    assert_eq!(clusters.iter().map(|(name, _)| name).collect::<Vec<_>>(), ["datanode", "tdengine"]);
+    assert_eq!(
+        clusters.iter().map(|cluster| &cluster.name).collect::<Vec<_>>(),
+        ["datanode", "tdengine"]
+    );
     for (source, cluster) in
         [("tdengine", "tdengine"), ("confignode", "iotdb"), ("history", "iotdb")]
     {

@@ -14,7 +14,8 @@ pub fn scale_patch(
     key: &ObjectKey,
     live: &Value,
     uid: &str,
-    (from, to): (u32, u32),
+    from: u32,
+    to: u32,
 ) -> Result<Option<Value>, ObjectChanged> {
     check_uid(key, live, uid)?;
     let current = StatefulSetView(live).replicas().unwrap_or(1);

@@ -61,7 +61,8 @@ pub fn purge_patch(
 pub fn reclaim_patch(
     key: &ObjectKey,
     live: &Value,
-    (uid, claim): (&str, &str),
+    uid: &str,
+    claim: &str,
     policy: &str,
 ) -> Result<Option<Value>, ObjectChanged> {
     check_uids(key, live, uid, claim)?;

@@ -52,7 +52,7 @@ pub(in crate::desired) fn pods_to_move(
     observed: &Observed,
 ) -> BTreeSet<String> {
     let clusters = desired.clusters.iter().filter(|(name, cluster)| {
-        stack.clusters.get(*name).is_some_and(|it| it.spread.is_some())
+        stack.clusters.get(*name).is_some_and(|cluster| cluster.spread.is_some())
             && is_settled(desired, observed, name, cluster)
     });
     let found = clusters.flat_map(|(name, cluster)| {

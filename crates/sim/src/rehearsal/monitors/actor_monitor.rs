@@ -175,9 +175,7 @@ impl ActorMonitor {
         let rest = snapshot::unlisted_scope(&plan.basis.objects, &now);
         now.objects.extend(crate::sandbox::now(world.observe(&rest)).ok()?.objects);
         // The plan's basis excludes the namespace, which is created before the lock.
-        let owner = (plan.stack.as_str(), plan.namespace.as_str());
-        let change =
-            snapshot::describe_changes(&plan.basis.objects, owner, &plan.inventory.pools, &now)?;
+        let change = snapshot::describe_changes(plan, &now)?;
         Some(format!("rule 10: a stale plan is applied: {change}"))
     }
 
