@@ -1,11 +1,10 @@
 //! Groups foreign StatefulSets into clusters, by the members that each database lists.
 
-use super::ClusterChoice;
 use db_engine::cluster::{Role, version_numbers};
 use db_engine::drivers::driver;
 use db_engine::engine::{COPY_THE_DATA, MemberState, Topology, Unsupported};
 
-use super::{FoundCluster, FoundPool, ImportRequest};
+use super::{ClusterChoice, FoundCluster, FoundPool, ImportRequest};
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::names;
 use crate::observed::foreign::owners::{self, PreviousOwner};

@@ -16,7 +16,12 @@ pub mod scratch;
 
 /// Converts a timestamp of [`World::timestamp`](crate::world::World::timestamp) to Unix seconds.
 pub fn unix_seconds(timestamp: &str) -> i64 {
-    timestamp.parse().map_or(0, jiff::Timestamp::as_second)
+    parse_time(timestamp).unwrap_or(0)
+}
+
+/// Parses an RFC 3339 timestamp as Unix seconds.
+pub fn parse_time(timestamp: &str) -> Option<i64> {
+    timestamp.parse().ok().map(jiff::Timestamp::as_second)
 }
 
 /// Formats Unix seconds in RFC 3339.

@@ -8,9 +8,7 @@ mod objects;
 pub mod replication;
 pub mod shutdown;
 mod scope;
-mod supplied_certificate;
 pub mod usage;
-mod version;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,8 +24,6 @@ pub use objects::Objects;
 pub use scope::{DatabaseScope, ListRequest, ReadScope};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub use supplied_certificate::SuppliedCertificate;
-pub use version::ObjectVersion;
 
 use crate::inventory::{Inventory, apply_set_id};
 use crate::k8s::fields::restored;
@@ -96,6 +92,31 @@ pub struct Observed {
     /// The namespace that the state was copied from, if any. `inventory` is then `None`, and every plan is refused.
     #[serde(skip)]
     pub copied_from: Option<String>,
+}
+
+/// The public facts about the certificate in a user's Secret. The Secret is never observed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SuppliedCertificate {
+    /// The SHA-256 fingerprint of the server certificate, in hex.
+    pub fingerprint: String,
+    pub valid_from: jiff::Timestamp,
+    pub expiry: jiff::Timestamp,
+}
+
+/// The UID and `resourceVersion` that identify one revision of an object. The UID is needed because an update re-creates a
+/// deleted Lease regardless of the `resourceVersion`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ObjectVersion {
+    pub uid: String,
+    pub resource_version: String,
+}
+
+impl ObjectVersion {
+    pub fn from_object(object: &Value) -> Self {
+        let text = |field: Option<&str>| field.unwrap_or_default().to_owned();
+        let object = ObjectView(object);
+        Self { uid: text(object.uid()), resource_version: text(object.resource_version()) }
+    }
 }
 
 /// An object as stored by the API server.

@@ -8,9 +8,9 @@ pub mod replication;
 pub mod tolerance;
 pub mod unattended;
 
-use health::unix_seconds;
 use problems::HealthProblem;
 use tsinfra_execution::apply::pods;
+use tsinfra_model::backup::parse_time;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
 use tsinfra_model::observed::Observed;
@@ -200,7 +200,7 @@ const MAX_CLOCK_SKEW_SECONDS: i64 = 300;
 
 /// True if the lock's holder has renewed the lock recently. Clocks differ between hosts, so an unclear case counts as alive.
 fn is_holder_alive(lock: &StackLock, now: &str) -> bool {
-    let times = unix_seconds(now).zip(unix_seconds(&lock.renewed));
+    let times = parse_time(now).zip(parse_time(&lock.renewed));
     let age = times.map(|(now, renewed)| now.saturating_sub(renewed));
     let lease_seconds =
         i64::try_from((LEASE_DURATION + REQUEST_TIMEOUT).as_secs()).unwrap_or(i64::MAX);

@@ -1,6 +1,5 @@
 //! `tsinfra import`: writes a stack that describes a running cluster.
 
-use crate::import::ClusterChoice;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
@@ -11,7 +10,7 @@ use crate::cli::exit::{CommandError, Exit};
 use crate::cli::offline::init;
 use crate::cli::planning;
 use crate::cli::worlds::{self, AccessMode};
-use crate::import::{self, ImportError, ImportRequest};
+use crate::import::{self, ClusterChoice, ImportError, ImportRequest};
 use crate::plan::Connection;
 use crate::plan::invocation::quoted;
 use crate::stack::Target;

@@ -78,12 +78,9 @@ fn changed_error(name: &str) -> CommandError {
 }
 
 fn stale_error(reason: String) -> CommandError {
-    CommandError::Other {
-        message: format!("the plan is stale: {reason}. Nothing was applied"),
-        help: Some(
-            "create a new plan, or use the same files and inputs that this plan was created with"
-                .to_owned(),
-        ),
-        exit_code: Exit::Halted,
-    }
+    CommandError::new(
+        format!("the plan is stale: {reason}. Nothing was applied"),
+        "create a new plan, or use the same files and inputs that this plan was created with",
+    )
+    .with_exit_code(Exit::Halted)
 }

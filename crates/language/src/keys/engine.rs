@@ -32,7 +32,7 @@ pub(super) fn table(engine: EngineKind) -> Key {
         EngineKind::Tdengine => || keys(EngineKind::Tdengine),
         EngineKind::Kaiwudb(_) => || keys(EngineKind::Kaiwudb(KaiwudbVariant::default())),
     };
-    Key::new(engine.as_str(), ValueType::EngineTable(keys), description)
+    Key::new(engine.as_str(), ValueType::Table(keys), description)
 }
 
 pub(crate) fn keys(engine: EngineKind) -> Vec<Key> {

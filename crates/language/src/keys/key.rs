@@ -44,8 +44,6 @@ pub enum ValueType {
     /// A table of scalars with arbitrary keys.
     Pairs,
     Table(fn() -> Vec<Key>),
-    /// A table that is named after an engine, with that engine's keys.
-    EngineTable(fn() -> Vec<Key>),
     /// A map from user-chosen names to tables with the given keys. The string stands for the name in the manual, such as `POOL`.
     Named(&'static str, fn() -> Vec<Key>),
     /// An array of tables with these keys, written as `[[NAME]]`.
@@ -124,10 +122,7 @@ impl ValueType {
     /// Returns the keys allowed in a value of this type, or `None` if the value is not a table or a collection of tables.
     pub fn keys(self) -> Option<Vec<Key>> {
         match self {
-            Self::Table(keys)
-            | Self::Named(_, keys)
-            | Self::Tables(keys)
-            | Self::EngineTable(keys) => Some(keys()),
+            Self::Table(keys) | Self::Named(_, keys) | Self::Tables(keys) => Some(keys()),
             Self::List(value_type) => value_type.keys(),
             _ => None,
         }

@@ -99,7 +99,7 @@ fn value(shape: ValueType) -> Value {
         ValueType::Pairs => {
             or_expression(json!({ "type": "object", "additionalProperties": true }))
         }
-        ValueType::Table(_) | ValueType::EngineTable(_) => or_expression(tables(shape).into()),
+        ValueType::Table(_) => or_expression(tables(shape).into()),
         ValueType::Named(..) => {
             or_expression(json!({ "type": "object", "additionalProperties": tables(shape) }))
         }

@@ -1,12 +1,12 @@
 //! Snapshots of the objects that a plan depends on, used to detect a stale plan. Status, resource versions, fields of
 //! other managers and pods are ignored.
 
-use super::Plan;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::Plan;
 use crate::k8s::fields;
 use crate::k8s::kinds::{KindLifecycle, KindListing};
 use crate::k8s::object::{FIELD_MANAGER, Kind, ObjectKey};

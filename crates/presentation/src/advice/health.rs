@@ -1,5 +1,6 @@
 //! Detects faults that resemble a normal start: outages, stalled pods and replicas that stay out of sync.
 
+use tsinfra_model::backup::parse_time;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::observed::shutdown::Shutdown;
 use tsinfra_model::observed::{DatabaseView, LiveObject};
@@ -60,7 +61,7 @@ pub(super) fn stalled_pod(key: &ObjectKey, pod: &LiveObject, now: &str) -> Optio
     if pod.has_lost_readiness() {
         return Some(format!("{name} is running, but its readiness probe fails"));
     }
-    let waited = unix_seconds(now)? - unready;
+    let waited = parse_time(now)? - unready;
     (waited > START_SECONDS)
         .then(|| format!("{name} has not been ready for {} minutes", waited / 60))
 }
@@ -83,12 +84,12 @@ pub(super) fn degraded(cluster: &ClusterModel<'_>, now: &str) -> Option<String> 
     }
     let changed = cluster.members().filter_map(|member| readiness_changed(member.pod?)).max();
     let is_recent =
-        changed.zip(unix_seconds(now)).is_some_and(|(at, now)| now - at < CATCH_UP_SECONDS);
+        changed.zip(parse_time(now)).is_some_and(|(at, now)| now - at < CATCH_UP_SECONDS);
     // A pod that is not ready is the better explanation.
     let is_unexplained = !is_recent && cluster.members().all(|member| member.is_serving());
     let elected =
-        topology.leader_since.as_deref().and_then(unix_seconds).filter(|_| changed.is_some());
-    let age = elected.zip(unix_seconds(now)).map(|(at, now)| now - at);
+        topology.leader_since.as_deref().and_then(parse_time).filter(|_| changed.is_some());
+    let age = elected.zip(parse_time(now)).map(|(at, now)| now - at);
     if is_unexplained && age.is_some_and(|age| age.abs() < ELECTION_SECONDS) {
         return Some(format!(
             "{address} has just elected a leader, although no member restarted. If this repeats, delete the \
@@ -101,9 +102,5 @@ pub(super) fn degraded(cluster: &ClusterModel<'_>, now: &str) -> Option<String> 
 
 /// Returns the Unix time at which the pod's `Ready` condition last changed.
 fn readiness_changed(pod: &LiveObject) -> Option<i64> {
-    unix_seconds(pod.condition("Ready")?.get("lastTransitionTime")?.as_str()?)
-}
-
-pub(super) fn unix_seconds(time: &str) -> Option<i64> {
-    time.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_second)
+    parse_time(pod.condition("Ready")?.get("lastTransitionTime")?.as_str()?)
 }

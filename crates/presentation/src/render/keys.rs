@@ -25,7 +25,7 @@ pub fn shape(shape: ValueType) -> String {
         ValueType::List(of) if of.keys().is_some() => "list of tables".to_owned(),
         ValueType::List(_) => "list of strings".to_owned(),
         ValueType::Pairs => "table of key-value pairs".to_owned(),
-        ValueType::Table(_) | ValueType::EngineTable(_) => "table".to_owned(),
+        ValueType::Table(_) => "table".to_owned(),
         ValueType::Named(name, _) => format!("one table per {name} (you choose the name)"),
         ValueType::Tables(_) => "array of tables, each with a header in double brackets".to_owned(),
         ValueType::Any => "any value".to_owned(),
