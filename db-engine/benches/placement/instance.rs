@@ -35,8 +35,7 @@ impl Instance {
             let bytes = if self.sigma > 0.0 { random.lognormal(self.sigma) } else { MEDIAN };
             let replicas = holders.map(|member| Replica { member, bytes: bytes as u64 });
             let leader = Some(holders[(random.next() % 3) as usize]);
-            let (kind, load) = (RegionKind::Data, 1);
-            let group = Group { kind, database: index % self.databases, load, leader };
+            let group = Group { kind: RegionKind::Data, database: index % self.databases, leader };
             layout.push(group, &replicas).expect("holders are drawn once");
         }
         layout

@@ -52,8 +52,6 @@ pub struct Group {
     pub kind: RegionKind,
     /// The region group's database, as an index into the caller's list of databases.
     pub database: u32,
-    /// The write load of each replica, in any common unit, such as points per second.
-    pub load: u64,
     /// The leader's member index.
     pub leader: Option<u32>,
 }
@@ -74,7 +72,7 @@ pub enum InvalidGroup {
     UnknownMember { group: u32, member: u32 },
     #[error("the region group at index {group} has two replicas on member {member}")]
     DuplicateHolder { group: u32, member: u32 },
-    /// Adding the region group would raise the layout's total size or total write load above [`MAX_TOTAL`].
+    /// Adding the region group would raise the layout's total size above [`MAX_TOTAL`].
     #[error(
         "the region group at index {group} brings the total size or load above the limit of 4 EiB"
     )]
@@ -85,7 +83,7 @@ pub enum InvalidGroup {
     LeaderWithoutReplica { group: u32, member: u32 },
 }
 
-/// The limit on total bytes and on total load. It keeps sums, and products with weights and tolerances, from overflowing.
+/// The limit on total bytes. It keeps sums, and products with weights and tolerances, from overflowing.
 pub const MAX_TOTAL: u64 = 1 << 62;
 
 /// Weights are scaled down if their sum exceeds this limit.
@@ -104,13 +102,11 @@ pub struct Layout {
     bytes: Vec<u64>,
     kinds: Vec<RegionKind>,
     databases: Vec<u32>,
-    loads: Vec<u64>,
     /// The offset of each group's leader among its replicas.
     leaders: Vec<u8>,
     /// The index of the placeholder region group whose replicas stand for disk space reserved for future data.
     reserved_group: Option<u32>,
     total_bytes: u64,
-    total_load: u64,
 }
 
 /// Scales weights down so that arithmetic on them cannot overflow.
@@ -133,11 +129,9 @@ impl Layout {
             bytes: Vec::new(),
             kinds: Vec::new(),
             databases: Vec::new(),
-            loads: Vec::new(),
             leaders: Vec::new(),
             reserved_group: None,
             total_bytes: 0,
-            total_load: 0,
         }
     }
 
@@ -146,7 +140,6 @@ impl Layout {
         self.starts.reserve_exact(groups);
         self.kinds.reserve_exact(groups);
         self.databases.reserve_exact(groups);
-        self.loads.reserve_exact(groups);
         self.leaders.reserve_exact(groups);
         self.holders.reserve_exact(replicas);
         self.bytes.reserve_exact(replicas);
@@ -170,15 +163,12 @@ impl Layout {
                 return Err(InvalidGroup::DuplicateHolder { group: index, member });
             }
         }
-        let within_limit = |sum: Option<u64>| {
-            sum.filter(|sum| *sum <= MAX_TOTAL).ok_or(InvalidGroup::TotalTooLarge { group: index })
-        };
         let bytes = replicas
             .iter()
             .try_fold(self.total_bytes, |sum, replica| sum.checked_add(replica.bytes));
-        let served = group.load.checked_mul(replicas.len() as u64);
-        let served = served.and_then(|load| self.total_load.checked_add(load));
-        let (total_bytes, total_load) = (within_limit(bytes)?, within_limit(served)?);
+        let total_bytes = bytes
+            .filter(|sum| *sum <= MAX_TOTAL)
+            .ok_or(InvalidGroup::TotalTooLarge { group: index })?;
         let leader = match group.leader {
             None => NO_LEADER,
             Some(member) => {
@@ -188,13 +178,11 @@ impl Layout {
             }
         };
         self.total_bytes = total_bytes;
-        self.total_load = total_load;
         self.holders.extend(replicas.iter().map(|replica| replica.member));
         self.bytes.extend(replicas.iter().map(|replica| replica.bytes));
         self.starts.push(to_u32(self.holders.len()));
         self.kinds.push(group.kind);
         self.databases.push(group.database);
-        self.loads.push(group.load);
         self.leaders.push(leader);
         Ok(())
     }
@@ -206,7 +194,7 @@ impl Layout {
     /// [`InvalidGroup`]. The layout is then unchanged.
     pub fn reserve_space(&mut self, reserved: &[Replica]) -> Result<(), InvalidGroup> {
         let index = to_u32(self.group_count());
-        self.push(Group { kind: RegionKind::Data, database: 0, load: 0, leader: None }, reserved)?;
+        self.push(Group { kind: RegionKind::Data, database: 0, leader: None }, reserved)?;
         self.reserved_group = Some(index);
         Ok(())
     }
@@ -243,7 +231,7 @@ impl Layout {
             second.push(Replica { member: self.holders[replica], bytes });
         }
         // The same holders and bytes were valid before.
-        let _ = self.push(Group { load: 0, ..self.group(group) }, &second);
+        let _ = self.push(self.group(group), &second);
     }
 
     pub fn members(&self) -> &[LayoutMember] {
@@ -387,7 +375,6 @@ impl Layout {
         Group {
             kind: self.kinds[index],
             database: self.databases[index],
-            load: self.loads[index],
             leader: self.leader(group),
         }
     }

@@ -106,7 +106,6 @@ impl ReplicaMap {
             let group = Group {
                 kind: group_replicas[0].kind,
                 database: u32::try_from(database).unwrap_or(u32::MAX),
-                load: 1,
                 leader,
             };
             layout.push(group, &replicas)?;

@@ -21,7 +21,7 @@ fn layout(members: &[(u32, u32)], groups: &[Vec<u32>]) -> Layout {
     let mut layout = Layout::new((0..).zip(members).map(member).collect());
     for holders in groups {
         let replicas = holders.iter().map(|member| Replica { member: *member, bytes: 10 });
-        let group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+        let group = Group { kind: RegionKind::Data, database: 0, leader: None };
         layout.push(group, &replicas.collect::<Vec<_>>()).unwrap();
     }
     layout

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use crate::config::proptest_config;
 
-const PLAIN: Group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+const PLAIN: Group = Group { kind: RegionKind::Data, database: 0, leader: None };
 
 /// Members with equal capacity, assigned to zones round-robin. Each group is `(holders, bytes)`.
 fn layout(members: u32, zones: u32, capacity: u64, groups: &[(Vec<u32>, u64)]) -> Layout {

@@ -11,7 +11,7 @@ use db_engine::placement::rounds::Rounds;
 use db_engine::placement::separation::Separation;
 use db_engine::placement::split::groups_to_split;
 
-const GROUP: Group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+const GROUP: Group = Group { kind: RegionKind::Data, database: 0, leader: None };
 
 /// Identical members. Each group is `(replica count, bytes)` and is placed on the first members.
 fn layout(members: u32, (weight, capacity): (u64, u64), groups: &[(u32, u64)]) -> Layout {
@@ -63,8 +63,6 @@ fn oversized_total_is_rejected() {
     let push =
         |layout: &mut Layout, group, bytes| layout.push(group, &[Replica { member: 1, bytes }]);
     assert_eq!(push(&mut layout, GROUP, 1), Err(InvalidGroup::TotalTooLarge { group: 1 }));
-    let busy = Group { load: u64::MAX, ..GROUP };
-    assert_eq!(push(&mut layout, busy, 0), Err(InvalidGroup::TotalTooLarge { group: 1 }));
     assert_eq!((layout.group_count(), push(&mut layout, GROUP, 0)), (1, Ok(())));
 }
 

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use crate::config::proptest_config;
 
-const PLAIN: Group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+const PLAIN: Group = Group { kind: RegionKind::Data, database: 0, leader: None };
 
 /// Large enough that the local search is skipped.
 const GROUPS: u32 = 10_001;

@@ -49,7 +49,7 @@ fn read_case(file: &std::path::Path) -> CorpusCase {
         let member = |it: &u64| u32::try_from(*it).unwrap();
         let replicas: Vec<Replica> =
             numbers[1..].iter().map(|it| Replica { member: member(it), bytes }).collect();
-        let group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+        let group = Group { kind: RegionKind::Data, database: 0, leader: None };
         layout.push(group, &replicas).unwrap();
     }
     let tolerance = u32::try_from(first("tolerance").unwrap()[0]).unwrap();
@@ -218,7 +218,7 @@ fn layouts(members: u32, most: usize) -> impl Strategy<Value = Layout> {
             };
             let mut layout = Layout::new((0..).zip(members).map(member).collect());
             for (holders, bytes, odd) in groups {
-                let group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+                let group = Group { kind: RegionKind::Data, database: 0, leader: None };
                 let holders = holders.into_iter().map(|it| it % count);
                 let holders: std::collections::BTreeSet<u32> = holders.collect();
                 let bytes_of = |at: u64| if odd == 0 { bytes + at } else { bytes };
@@ -310,7 +310,7 @@ fn tiny_layouts() -> impl Strategy<Value = Layout> {
             let holders: std::collections::BTreeSet<u32> = holders.collect();
             let replicas: Vec<Replica> =
                 holders.into_iter().map(|member| Replica { member, bytes }).collect();
-            let group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+            let group = Group { kind: RegionKind::Data, database: 0, leader: None };
             layout.push(group, &replicas).unwrap();
         }
         layout
@@ -339,7 +339,7 @@ fn replanning_finds_enough_capacity() {
         &[(2, 249)],
     ];
     for replicas in groups {
-        let group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+        let group = Group { kind: RegionKind::Data, database: 0, leader: None };
         let replica = |&(member, bytes): &(u32, u64)| Replica { member, bytes };
         let replicas: Vec<Replica> = replicas.iter().map(replica).collect();
         layout.push(group, &replicas).unwrap();

@@ -15,8 +15,7 @@ fn layout(roles: &[MoveRole], groups: impl IntoIterator<Item = Vec<u32>>) -> Lay
     for holders in groups {
         let replicas: Vec<Replica> =
             holders.iter().map(|&member| Replica { member, bytes: 1 }).collect();
-        let group =
-            Group { kind: RegionKind::Data, database: 0, load: 1, leader: Some(holders[0]) };
+        let group = Group { kind: RegionKind::Data, database: 0, leader: Some(holders[0]) };
         layout.push(group, &replicas).unwrap();
     }
     layout

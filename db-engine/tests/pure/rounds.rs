@@ -33,7 +33,7 @@ fn moves_to_new_members() -> impl Strategy<Value = Vec<ReplicaMove>> {
 fn layout(moves: &[ReplicaMove], room: &[u64]) -> Layout {
     let mut layout = Layout::new((0..).zip(room).map(|(at, _)| LayoutMember::plain(at)).collect());
     for transfer in moves {
-        let group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+        let group = Group { kind: RegionKind::Data, database: 0, leader: None };
         layout.push(group, &[Replica { member: transfer.from, bytes: transfer.bytes }]).unwrap();
     }
     for ((member, held), room) in (0..).zip(layout.bytes_per_member()).zip(room) {

@@ -11,7 +11,7 @@ fn layout(members: Vec<LayoutMember>, groups: &[Vec<u32>]) -> Layout {
         let replicas: Vec<Replica> =
             holders.iter().map(|it| Replica { member: *it, bytes: 10 }).collect();
         layout
-            .push(Group { kind: RegionKind::Data, database: 0, load: 1, leader: None }, &replicas)
+            .push(Group { kind: RegionKind::Data, database: 0, leader: None }, &replicas)
             .unwrap();
     }
     layout

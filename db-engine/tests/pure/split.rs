@@ -18,7 +18,7 @@ fn layout(members: u32, groups: &[(Vec<u32>, u64)]) -> Layout {
     for (holders, bytes) in groups {
         let replicas: Vec<Replica> =
             holders.iter().map(|member| Replica { member: *member, bytes: *bytes }).collect();
-        let group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+        let group = Group { kind: RegionKind::Data, database: 0, leader: None };
         layout.push(group, &replicas).unwrap();
     }
     layout
@@ -65,7 +65,7 @@ fn no_split_for_member_with_every_piece() {
     let weighted = |index, weight| LayoutMember { weight, ..LayoutMember::plain(index) };
     let mut layout = Layout::new(vec![weighted(0, 1), weighted(1, 3)]);
     let replicas = [0, 1].map(|member| Replica { member, bytes: GIB });
-    let group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+    let group = Group { kind: RegionKind::Data, database: 0, leader: None };
     layout.push(group, &replicas).unwrap();
     assert!(!is_balanced(&layout, GOAL));
     assert_eq!(groups_to_split(&layout, GOAL, 50), [0; 0]);

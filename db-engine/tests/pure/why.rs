@@ -8,7 +8,7 @@ use db_engine::placement::separation::Separation;
 
 mod properties;
 
-const GROUP: Group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+const GROUP: Group = Group { kind: RegionKind::Data, database: 0, leader: None };
 const GIB: u64 = 1 << 30;
 
 /// Members assigned round-robin to three zones, and groups as (holders, size).

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use crate::config::proptest_config;
 
-const PLAIN: Group = Group { kind: RegionKind::Data, database: 0, load: 1, leader: None };
+const PLAIN: Group = Group { kind: RegionKind::Data, database: 0, leader: None };
 
 /// A layout from members as (weight, capacity) and single-replica groups as (member, size).
 fn layout(members: &[(u64, u64)], groups: &[(u32, u64)]) -> Layout {

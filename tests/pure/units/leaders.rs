@@ -19,7 +19,7 @@ fn topology_with_leaders(leaders: &[Option<u32>], members: u32) -> Topology {
     for leader in leaders.iter().copied() {
         let holders = leader.filter(|it| *it > 2).map_or(0..3, |it| it..it + 1);
         let replicas: Vec<Replica> = holders.map(|member| Replica { member, bytes: 1 }).collect();
-        let group = Group { kind: RegionKind::Data, database: 0, load: 1, leader };
+        let group = Group { kind: RegionKind::Data, database: 0, leader };
         layout.push(group, &replicas).expect("a group");
     }
     let empty = ReplicaMap::new(Vec::new(), Vec::new()).expect("a map");

@@ -264,8 +264,7 @@ impl IotdbSim {
             let members = region.nodes.iter().map(effective_holder).filter_map(index);
             let replicas: Vec<Replica> =
                 members.map(|member| Replica { member, bytes: region.bytes.max(1) }).collect();
-            let (kind, load) = (RegionKind::Data, 1);
-            let group = Group { kind, database: region.database, load, leader: None };
+            let group = Group { kind: RegionKind::Data, database: region.database, leader: None };
             // A group without replicas gets a placeholder, so that layout indexes match region indexes.
             let placeholder = [Replica { member: 0, bytes: 0 }];
             let replicas = if replicas.is_empty() { &placeholder[..] } else { &replicas };
