@@ -211,7 +211,10 @@ impl RehearsalText<'_> {
             self.list_item(&truncate(line, MAX_LINE_CHARS));
         }
         self.text.push('\n');
-        let mut journal = report.journal.iter().filter(|line| !line.contains(" Lease/"));
+        // A lock write matters only if a fault was injected into it.
+        let is_shown =
+            |line: &&String| !line.contains(": write the lock ") || line.contains("  <- ");
+        let mut journal = report.journal.iter().filter(is_shown);
         for line in journal.by_ref().take(MAX_JOURNAL_LINES) {
             self.list_item(&truncate(line, MAX_LINE_CHARS));
         }
