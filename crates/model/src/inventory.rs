@@ -262,7 +262,8 @@ impl Inventory {
     pub fn from_config_map(config_map: &Value) -> Result<Self, InventoryError> {
         let entry = |section: &str, key: &str| config_map.get(section)?.get(key)?.as_str();
         let text = match entry("binaryData", COMPRESSED_STATE_KEY) {
-            Some(packed) => compression::decompress(packed).map_err(InventoryError::Corrupt)?,
+            Some(packed) => compression::decompress(packed)
+                .map_err(|error| InventoryError::Corrupt(error.to_string()))?,
             None => entry("data", STATE_KEY).ok_or(InventoryError::Missing)?.as_bytes().to_vec(),
         };
         let opened = sealed::open(&text, INVENTORY_FORMAT)?;
@@ -342,7 +343,7 @@ pub enum InventoryError {
 
 impl InventoryError {
     /// Returns the namespace that the state was copied from, if the state belongs to `stack` in a different namespace.
-    pub fn copied_from(&self, (namespace, stack): (&str, &str)) -> Option<String> {
+    pub fn copied_from(&self, namespace: &str, stack: &str) -> Option<String> {
         let Self::WrongStack { stack: owner, namespace: first } = self else { return None };
         (owner == stack && first != namespace).then(|| first.clone())
     }

@@ -46,6 +46,7 @@ mod observe;
 mod store;
 
 use std::cell::{Ref, RefCell};
+use std::error::Error;
 use std::future::poll_fn;
 use std::path::Path;
 use std::task::Poll;
@@ -401,7 +402,7 @@ impl World for Sandbox {
             }
             Action::SetReclaim { volume: key, uid, claim, policy } => {
                 patch_with(cluster, key, |live| {
-                    volume::reclaim_patch(key, live, (uid, claim), policy)
+                    volume::reclaim_patch(key, live, uid, claim, policy)
                 })
             }
             Action::Reserve { volume: key, uid, claim } => {
@@ -430,7 +431,7 @@ impl World for Sandbox {
                 expansion::expand_patch(claim, live, uid, volume, to)
             }),
             Action::Scale { object: key, uid, from, to } => {
-                patch_with(cluster, key, |live| scale::scale_patch(key, live, uid, (*from, *to)))
+                patch_with(cluster, key, |live| scale::scale_patch(key, live, uid, *from, *to))
             }
             Action::Identify { stack, database, cluster_id: known, claims, .. } => {
                 databases::identify(cluster, stack, database, known, claims)
@@ -449,9 +450,9 @@ impl World for Sandbox {
         Ok(matches!(action, Action::Execute { .. }).then_some(StepOutput::StatementAccepted))
     }
 
-    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, String> {
+    async fn access_data(&self, request: &DataRequest<'_>) -> Result<DataResponse, Box<dyn Error>> {
         self.transfer(self, request).await;
-        self.serve(request).map_err(|error| error.to_string())
+        Ok(self.serve(request)?)
     }
 
     async fn save_inventory(&self, inventory: &Inventory) -> Result<(), WriteError> {

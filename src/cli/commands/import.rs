@@ -10,7 +10,7 @@ use crate::cli::exit::{CommandError, Exit};
 use crate::cli::offline::init;
 use crate::cli::planning;
 use crate::cli::worlds::{self, AccessMode};
-use crate::import::{self, ImportError, ImportRequest};
+use crate::import::{self, ClusterChoice, ImportError, ImportRequest};
 use crate::plan::Connection;
 use crate::plan::invocation::quoted;
 use crate::stack::Target;
@@ -112,9 +112,11 @@ pub(crate) fn run(options: &ImportOptions, env: &CommandEnv) -> Result<Exit, Com
     Ok(Exit::Success)
 }
 
-fn choose(clusters: &[(String, String)]) -> Result<String, CommandError> {
-    let first = clusters.first().map_or("", |(name, _)| name);
-    let lines = clusters.iter().map(|(name, description)| format!("  {name}: {description}\n"));
+fn choose(clusters: &[ClusterChoice]) -> Result<String, CommandError> {
+    let first = clusters.first().map_or("", |cluster| &cluster.name);
+    let lines = clusters
+        .iter()
+        .map(|ClusterChoice { name, description }| format!("  {name}: {description}\n"));
     let question =
         format!("The namespace has several clusters:\n{}Which one?", lines.collect::<String>());
     init::prompt("SOURCE", &question, first, str::parse)
@@ -128,7 +130,7 @@ impl From<ImportError> for CommandError {
             ImportError::Ambiguous(clusters) => {
                 let names: Vec<String> = clusters
                     .iter()
-                    .map(|(name, description)| format!("`{name}` ({description})"))
+                    .map(|ClusterChoice { name, description }| format!("`{name}` ({description})"))
                     .collect();
                 Self::new(
                     format!("the namespace has several clusters: {}", names.join(", ")),

@@ -65,7 +65,7 @@ fn has_digest(file: &Path, text: &[u8], digest: &str) -> bool {
     let fetch = |remote: &RemoteModule| Ok(modules.fetch(remote)?);
     let context = ReadContext {
         dir: directory,
-        read: &source::read_module,
+        read: &|path| Ok(source::read_module(path)?),
         fetch: &fetch,
         inputs: Vec::new(),
     };
@@ -78,12 +78,9 @@ fn changed_error(name: &str) -> CommandError {
 }
 
 fn stale_error(reason: String) -> CommandError {
-    CommandError::Other {
-        message: format!("the plan is stale: {reason}. Nothing was applied"),
-        help: Some(
-            "create a new plan, or use the same files and inputs that this plan was created with"
-                .to_owned(),
-        ),
-        exit_code: Exit::Halted,
-    }
+    CommandError::new(
+        format!("the plan is stale: {reason}. Nothing was applied"),
+        "create a new plan, or use the same files and inputs that this plan was created with",
+    )
+    .with_exit_code(Exit::Halted)
 }

@@ -60,7 +60,8 @@ pub fn with_seed_address(set: &Value, variable: &str, address: &str) -> Value {
 pub fn temporary_seed_address(
     stack: &Stack,
     observed: &Observed,
-    (cluster, pool): (&Cluster, &Pool),
+    cluster: &Cluster,
+    pool: &Pool,
     set: &ObjectKey,
 ) -> Option<String> {
     let variable = driver(cluster.engine).info().seed_variable?;

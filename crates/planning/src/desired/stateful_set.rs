@@ -77,7 +77,7 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
         count(pool.nodes as usize, workload.title),
         volumes.collect::<Vec<_>>().join(" and "),
     );
-    let mut manifest = match seed::temporary_seed_address(stack, observed, (cluster, pool), set) {
+    let mut manifest = match seed::temporary_seed_address(stack, observed, cluster, pool, set) {
         Some(other) => {
             let variable = driver(cluster.engine).info().seed_variable.unwrap_or_default();
             seed::with_seed_address(&manifest, variable, &other)

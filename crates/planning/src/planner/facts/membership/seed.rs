@@ -17,7 +17,8 @@ pub fn uses_temporary_seed(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> bool 
     seed::temporary_seed_address(
         input.stack,
         input.observed,
-        (pool.cluster, pool.declared),
+        pool.cluster,
+        pool.declared,
         &pool.stateful_set,
     )
     .is_some()
